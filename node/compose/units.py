@@ -50,6 +50,7 @@ from node.state.rules.configs import (
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
 from node.state.rules.secret_references import UnsupportedReferenceError, check_references
+from node.state.rules.single_writer import shared_volume_warning
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
@@ -317,6 +318,8 @@ def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeSer
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
+    if warning := shared_volume_warning(config):
+        primary.value.warn(f"{primary.name}: {warning}")
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.launch}
     return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.sets_restart)
 

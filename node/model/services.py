@@ -4,11 +4,12 @@ A launch config says how to run a container. A slot is a container's position in
 sidecar. A redeploy upgrades the services whose image tags have moved. Times are in epoch milliseconds.
 """
 
-from typing import Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
+from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.redeploys import Redeploy, RedeployRequest, Webhook
@@ -200,3 +201,5 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """
     host_volume: str = ""
     """The last `ContainerStatus.host_volume` reported for any of its containers."""
+    had_several_writers: Annotated[bool, Since(5)] = False
+    """Whether it was scaled while several of its containers wrote to one volume; it may then return to such a scale."""

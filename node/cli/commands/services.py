@@ -17,7 +17,7 @@ from node.cli.inputs import check_name, health_options, launch_config, launch_op
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, NameNotFound, candidates_of, pick
 from node.cli.options import connection_options, list_options, output_options, wait_options
-from node.cli.output import Column, age_column, message_of, state_of
+from node.cli.output import Column, age_column, clean, message_of, state_of
 from node.cli.session import ApiSession, pass_session
 from node.cli.targets import (
     WITHOUT_CONTAINERS,
@@ -223,12 +223,25 @@ def create(
     body |= {"assignServiceIpAddress": True} if vip else {}
     body |= selector_fields(selector_link, selector_container)
     made = create_in_stack(session, "service", stack, body, may_create=create_stack)
+    _warn_of_shared_volume(session, body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
         made = session.act("service", made["id"], "activate")
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
     announce_domains(session, made)
+
+
+def _warn_of_shared_volume(session: ApiSession, body: Json) -> None:
+    if body["scale"] <= 1 or not (mounts := body["launchConfig"].get("dataVolumes")):
+        return
+    # Imported late: most commands need neither, and start faster without them.
+    from node.model import LaunchConfig, ServiceConfig
+    from node.state.rules.single_writer import shared_volume_warning
+
+    launch = LaunchConfig(image_uuid="", data_volumes=tuple(mounts), labels=body["launchConfig"].get("labels", {}))
+    if warning := shared_volume_warning(ServiceConfig(name=body["name"], scale=body["scale"], launch=launch)):
+        session.note(clean(f"warning: {warning}"))
 
 
 _LABEL_OPTION = click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="A label.")

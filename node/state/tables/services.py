@@ -31,6 +31,7 @@ from node.model import (
 )
 from node.state.handlers import handles
 from node.state.resources.service_ports import with_public_ports
+from node.state.resources.volumes import shared_folders
 from node.state.rules.configs import (
     MAX_LABEL,
     check_image_name,
@@ -43,6 +44,7 @@ from node.state.rules.configs import (
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
+from node.state.rules.single_writer import check_single_writer, contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
 from node.state.tables.health import RELAPSE_MS, is_container_failing
@@ -265,11 +267,21 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
         if row.balancer is not None and command.balancer.is_built_in != row.balancer.is_built_in:
             raise RefusedError("InvalidOption", "only the cluster decides which load balancer is the built-in one")
         _check_balancing(txn, changed)
+    changed = _with_checked_writers(txn, row, changed)
     is_updating = row.state == "active" and changed.scale != row.scale
     txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
     if command.name is not None or command.depends_on is not None:
         check_dependencies(txn, changed)
     return Done("service", row.id)
+
+
+def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
+    """Apply the single-writer rule to a change of scale, and remember if the service has had several writers."""
+    if txn.feature_level < 5 or after.scale == before.scale:
+        return after
+    shared = shared_folders(txn.settings)
+    check_single_writer(before, after.scale, shared)
+    return msgspec.structs.replace(after, had_several_writers=True) if contested_volume(before, shared) else after
 
 
 def with_skipped_dependencies(row: Service, names: tuple[str, ...]) -> Service:

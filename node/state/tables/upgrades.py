@@ -46,11 +46,12 @@ from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
-from node.state.resources.volumes import anonymous_paths, why_old_stops_first
+from node.state.resources.volumes import anonymous_paths, shared_folders, why_old_stops_first
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import abandoned_data, check_successor
+from node.state.rules.single_writer import check_single_writer
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import (
     ACTION_PHRASES,
@@ -301,6 +302,8 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     if STATE_TRAITS[successor.state].upgrades or not STATE_TRAITS[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     check_successor(row, successor)
+    if txn.feature_level >= 5:
+        check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale")
     done = transition_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,

@@ -204,7 +204,7 @@ async def test_host_learns_which_launch_configs_a_restricted_member_has_written(
     def is_confined(number: int) -> bool:
         return render_spec(site.world.replica.state.containers[number], site.world.replica.state).is_confined
 
-    assert (await site.ask("PUT", "mine", {"scale": 2})).status == 200
+    assert (await site.ask("PUT", "mine", {"scale": 0})).status == 200
     assert not is_confined(site.number("container mine"))
     assert (await site.ask("POST", "mine?upgrade", upgrade({"dataVolumes": ["mine:/mine", "etc:/etc"]}))).status == 202
     assert is_confined(site.number("container mine"))

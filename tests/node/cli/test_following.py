@@ -29,7 +29,7 @@ from tests.node.state.tables.test_volume_backups import with_database
 ALWAYS_WAIT = ("compose", "leave")
 """These commands take further steps after a wait, so they have no --no-wait."""
 NEVER_COMPLETE = (
-    "service scale shop/db=2",
+    "service scale shop/db=0",
     "host drain h1",
     "pull nginx",
     "stack redeploy shop",

@@ -28,12 +28,12 @@ from node.state.resources.volumes import (
     local_volumes,
     overlapping_keys,
     shared_folders,
+    sources_of,
 )
 from node.state.rules.affinity import is_global
+from node.state.rules.single_writer import PER_HOST, VOLUMES_LABEL
 from node.state.units import launches_of
 
-VOLUMES_LABEL = "corral.volumes"
-"""A label that, when set to `per-host`, lets a service's containers spread, each host having its own volumes."""
 MAX_LINKED = 64
 """Maximum number of services visited when following shared volumes transitively."""
 
@@ -66,6 +66,19 @@ class HasSlotData(HasVolume):
 
     remedy = "see Volumes in docs/services.md, for how to give that data up"
     what = "its data in"
+
+
+@dataclass(frozen=True)
+class NoOtherWriter(Filter):
+    """Excludes hosts on which another container of the service writes to the volume or folder `name`."""
+
+    remedy = f"add a host, or see Volumes in docs/services.md for the label {VOLUMES_LABEL}"
+    name: str
+    hosts: frozenset[int]
+    """The ids of the hosts that the filter excludes."""
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return f"with another container that writes to {shorten_name(self.name)}" if host.id in self.hosts else None
 
 
 @dataclass(frozen=True)
@@ -115,17 +128,19 @@ class VolumeHomes:
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
             return ()
-        spreads = any(each.labels.get(VOLUMES_LABEL) == "per-host" for each in launches)
+        spreads = any(each.labels.get(VOLUMES_LABEL) == PER_HOST for each in launches)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
             linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
             return tuple(islice((_volume_filter(name, homes) for name in linked if (homes := self._homes(name))), 1))
-        found = []
+        found: list[Filter] = []
         for name, homes in known.items():
             if not in_place and (vacant := self._vacant(name, homes, service_id)):
                 found.append(_volume_filter(name, vacant))
             elif not spreads and len(homes) == 1:  # What is on several hosts already goes on like that.
                 found.append(_volume_filter(name, homes))
+            elif spreads and not in_place and any(sources_of(each).get(name) for each in launches):
+                found.append(NoOtherWriter(name, homes))
         return tuple(found)
 
     def without_old_copies(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:

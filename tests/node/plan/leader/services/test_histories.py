@@ -30,9 +30,9 @@ from node.commands import (
     UpgradeService,
     UpgradeToService,
 )
-from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.plan.leader.rounds import RESYNC_INTERVAL_MS
 from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX, is_global
+from node.state.rules.single_writer import VOLUMES_LABEL
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import grown, launch, with_service, with_stack
 

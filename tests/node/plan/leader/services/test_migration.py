@@ -17,11 +17,11 @@ from node.commands import (
     UpgradeService,
 )
 from node.model import Container, VolumeOptions
-from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.state import apply
 from node.state.jobs import START_ONCE
 from node.state.resources.volumes import SHARED_SETTING, START_FIRST_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.single_writer import VOLUMES_LABEL
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import admit, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import report

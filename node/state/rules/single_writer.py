@@ -1,0 +1,65 @@
+"""The single-writer rule: a service that writes to a volume gets a second container only if it asks for that.
+
+Two database servers on one data directory both report success, and overwrite each other's changes. Their lock files do
+not help, because each server is process 1 of its own container.
+"""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from node.model import RefusedError, Service, ServiceConfig
+from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
+from node.state.rules.affinity import is_global
+from node.state.units import launches_of
+
+VOLUMES_LABEL = "corral.volumes"
+"""A container's label that says how the containers of a service use its volumes: PER_HOST or SHARED."""
+PER_HOST = "per-host"
+"""Each container runs on a host of its own, and so has its own data."""
+SHARED = "shared"
+"""The containers may write to the same data at the same time."""
+_ADVICE = (
+    f"if the program supports that, give it the label {VOLUMES_LABEL}={SHARED};"
+    f" with {VOLUMES_LABEL}={PER_HOST} each container gets its own host, and its own data if that is local"
+)
+
+
+def contested_volume(service: ServiceConfig, shared: Collection[str] = ()) -> str | None:
+    """Return a volume or folder to which several containers of a service write, unless its label permits that.
+
+    `shared` lists the folders that have the same files on all hosts.
+    """
+    launches = launches_of(service.launch, service.sidekicks)
+    labels = {each.labels.get(VOLUMES_LABEL) for each in launches}
+    if service.scale <= 1 or is_global(service.launch.labels) or SHARED in labels:
+        return None
+    spreads = PER_HOST in labels and all(each.requested_host_id is None for each in launches)
+    for launch in (each for each in launches if not may_lose_data(each)):
+        per_host = {name for name in local_data(launch) if not is_within(name, shared)} if spreads else ()
+        if name := next((name for name, writes in sources_of(launch).items() if writes and name not in per_host), None):
+            return name[:MAX_NAME]
+    return None
+
+
+def shared_volume_warning(service: ServiceConfig) -> str | None:
+    """Return the warning for a service that is created with several writers, or None if it has at most one."""
+    name = contested_volume(service)
+    return name and f"{service.scale} containers write to {name}, which corrupts a database: {_ADVICE}"
+
+
+def check_single_writer(service: Service, scale: int, shared: Collection[str], field: str = "scale") -> None:
+    """Raise RefusedError if the new `scale` gives a volume its second writer for the first time, now or in a rollback.
+
+    `shared` is as in `contested_volume`, and `field` is the API field that the error names.
+    """
+    earlier_scale = 0 if service.succession is None else service.succession.previous_scale
+    if max(service.scale, earlier_scale) > 1 or service.had_several_writers:
+        return
+    danger = f"{scale} containers of {service.name} would write to"
+    if name := contested_volume(replace(service, scale=scale), shared):
+        raise RefusedError("InvalidOption", f"{danger} {name}, which corrupts a database: {_ADVICE}", field)
+    if service.upgrade is not None and service.launch.labels.get(VOLUMES_LABEL) != SHARED:
+        launch, sidekicks = service.upgrade.previous, service.upgrade.previous_sidekicks
+        if name := contested_volume(replace(service, scale=scale, launch=launch, sidekicks=sidekicks), shared):
+            raise RefusedError("Conflict", f"{danger} {name} after a rollback: finish the upgrade, then scale", field)

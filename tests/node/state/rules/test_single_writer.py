@@ -1,0 +1,99 @@
+"""A volume gets a second writer only if its service asks for that."""
+
+import re
+from typing import Any
+
+import pytest
+
+from node import commands as c
+from node.model import Refused, Sidekick, State, VolumeOptions
+from node.state import apply
+from node.state.rules.single_writer import VOLUMES_LABEL, shared_volume_warning
+from tests.fakes.states import done, grown, launch, with_service, with_stack
+from tests.node.plan.leader.services.test_lifecycle import live
+from tests.node.plan.leader.services.test_recovery import settled
+
+DATA = ("db:/data",)
+NFS = {"db": VolumeOptions(options={"type": "nfs"})}
+PER_HOST = {VOLUMES_LABEL: "per-host"}
+WRITERS: list[dict[str, Any]] = [
+    {"launch": launch(data_volumes=DATA)},
+    {"launch": launch(data_volumes=("/srv/db:/data",))},
+    {"launch": launch(data_volumes=DATA, volume_options=NFS)},
+    {"launch": launch(data_volumes=DATA, volume_options=NFS, labels=PER_HOST)},
+    {"launch": launch(data_volumes=DATA, requested_host_id=1, labels=PER_HOST)},
+    {"launch": launch(data_volumes=DATA, labels={VOLUMES_LABEL: "a typo"})},
+    {"sidekicks": (Sidekick(name="store", launch=launch(data_volumes=DATA)),)},
+]
+
+
+def database(feature_level: int = 5, **fields: Any) -> State:
+    return with_service(with_stack(grown(feature_level=feature_level)), "db", **{"scale": 1, **fields})
+
+
+def scaled(state: State, *scales: int) -> State:
+    for scale in scales:
+        state = done(state, c.UpdateService(id=1, scale=scale))
+    return state
+
+
+def refusal(state: State, command: c.SingleCommand) -> str:
+    (result,) = apply(state, command, at=1000).results
+    assert isinstance(result, Refused)
+    return result.message
+
+
+@pytest.mark.parametrize("fields", WRITERS)
+@pytest.mark.parametrize("scales", [(2,), (0, 2), (0, 1, 3)])
+def test_second_writer_is_refused(fields: dict[str, Any], scales: tuple[int, ...]) -> None:
+    message = refusal(scaled(database(**fields), *scales[:-1]), c.UpdateService(id=1, scale=scales[-1]))
+    assert re.search(r"containers of db would write to \S*db, .*corral.volumes=shared", message)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"data_volumes": ("db:/data:ro",)},
+        {"data_volumes": ("/data",)},
+        {"data_volumes": ("/var/run/docker.sock:/var/run/docker.sock",)},
+        {"data_volumes": DATA, "labels": {VOLUMES_LABEL: "shared"}},
+        {"data_volumes": DATA, "labels": {VOLUMES_LABEL: "per-host"}},
+        {"data_volumes": DATA, "labels": {"corral.move": "always"}},
+    ],
+)
+def test_service_without_a_contested_volume_is_scaled_and_not_warned(fields: dict[str, Any]) -> None:
+    service = scaled(database(launch=launch(**fields)), 2).services[1]
+    assert (service.scale, shared_volume_warning(service)) == (2, None)
+
+
+def test_service_that_was_created_with_several_writers_is_warned_and_may_return_to_that_scale() -> None:
+    state = database(scale=2, **WRITERS[0])
+    assert "2 containers write to db" in str(shared_volume_warning(state.services[1]))
+    assert scaled(state, 0, 1, 3).services[1].scale == 3
+
+
+def test_replicas_from_before_the_service_had_data_permit_no_second_writer() -> None:
+    state = done(settled(scaled(database(scale=3), 1)), c.UpgradeService(id=1, **WRITERS[0]))
+    assert "would write to db" in refusal(state, c.UpdateService(id=1, scale=2))
+
+
+def test_label_that_a_rollback_would_remove_permits_no_second_container() -> None:
+    upgrade = c.UpgradeService(id=1, launch=launch(data_volumes=DATA, labels=PER_HOST))
+    state = settled(done(settled(database(**WRITERS[0])), upgrade))
+    assert "after a rollback: finish the upgrade" in refusal(state, c.UpdateService(id=1, scale=2))
+    assert scaled(settled(done(state, c.FinishUpgrade(id=1))), 2).services[1].scale == 2
+
+
+def test_upgrade_to_another_service_is_refused_before_it_gives_that_a_second_writer() -> None:
+    state = settled(with_service(database(scale=2), "next", scale=0, **WRITERS[0]))
+    assert "containers of next would write to db" in refusal(state, c.UpgradeToService(id=1, to_id=2, final_scale=2))
+
+
+def test_data_per_host_never_gets_two_containers_on_one_host() -> None:
+    state = settled(database(scale=4, launch=launch(data_volumes=DATA, labels={VOLUMES_LABEL: "per-host"})))
+    assert sorted(row.host_id or 0 for row in live(state)) == [1, 2, 3]
+    assert "with another container that writes to db" in str(state.services[1].message)
+
+
+def test_rule_waits_until_all_hosts_know_it() -> None:
+    assert scaled(database(feature_level=4, **WRITERS[0]), 2).services[1].scale == 2
