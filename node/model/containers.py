@@ -4,11 +4,12 @@ A unit is a service's main container (the primary) with its sidecars (sidekicks)
 service. A job is a container that runs to completion. Times are in epoch milliseconds.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
+from node.model.features import Since
 from node.model.health import EngineHealth, Health
 from node.model.launch import LaunchConfig
 from node.model.row import StatefulRow
@@ -134,6 +135,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """The last `ContainerStatus.host_volume` that its host reported."""
     killed_start: int | None = None
     """The `started` time of a run that is to be killed at once.  Later runs get their stop timeout again."""
+    healthy_run: Annotated[int, Since(5)] = 0
+    """The value of `seen.starts` in the last run that was healthy; recorded when the container stops being healthy."""
 
     @property
     def starts_by_itself(self) -> bool:

@@ -66,7 +66,7 @@ from node.state.rules.published import find_duplicate_port, own_port_name, port_
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
-from node.state.tables.health import container_health
+from node.state.tables.health import container_health, with_healthy_run
 from node.state.tables.hosts import host_by_node
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
@@ -435,7 +435,7 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         if _has_completed(host, row, seen):
             row = msgspec.structs.replace(row, completions=row.completions + 1)
         row = _note_host_volume(txn, row, seen.host_volume)
-        observed = _observed(_with_first_start(row, seen), seen, txn.at)
+        observed = with_healthy_run(txn, row, _observed(_with_first_start(row, seen), seen, txn.at))
         txn.put(observed)
         pin_build(txn, observed)
         _clear_never_ran(txn, observed)

@@ -16,6 +16,7 @@ from node.commands import HealthVerdict, ReportHealth
 from node.model import Container, Done, Health, Host, RefusedError, ServiceHealth
 from node.state.handlers import handles
 from node.state.jobs import has_ended
+from node.state.resources.volumes import may_lose_data, sources_of
 from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
@@ -128,6 +129,24 @@ def _checked_health(row: Container) -> HealthState | None:
     return "reinitializing"
 
 
+def with_healthy_run(txn: Txn, before: Container, after: Container) -> Container:
+    """Return `after`, with `healthy_run` updated if a report has ended a healthy period of the container."""
+    if txn.feature_level >= 5 and container_health(before) == "healthy" != container_health(after):
+        return msgspec.structs.replace(after, healthy_run=before.seen.starts)
+    return after
+
+
+def is_still_initializing(row: Container, unit: Iterable[Container]) -> bool:
+    """Whether a container with data has not been healthy since its start, so that its check must not kill it.
+
+    It may be importing a dump or replaying its log, and after a kill it would come up healthy with part of its data.
+    `unit` is the container with its sidekicks, which may share their volumes with it.
+    """
+    kept = (each for each in unit if not may_lose_data(each.launch))
+    has_data = any(each.anonymous_volumes or any(sources_of(each.launch).values()) for each in kept)
+    return has_data and row.healthy_run != row.seen.starts
+
+
 def is_container_failing(row: Container) -> bool:
     """Whether a container that is to run cannot start, has crashed or is unhealthy."""
     has_tried = row.seen.starts > row.restarts_wanted or row.seen.step_failed
@@ -176,7 +195,8 @@ def report_health(txn: Txn, command: ReportHealth) -> Done:
             continue
         observers = ring.observers_of(row)
         if host.id in observers:
-            txn.put(msgspec.structs.replace(row, health=_with_verdict(health_now(row), host.id, verdict, observers)))
+            health = _with_verdict(health_now(row), host.id, verdict, observers)
+            txn.put(with_healthy_run(txn, row, msgspec.structs.replace(row, health=health)))
     return Done("host", host.id)
 
 

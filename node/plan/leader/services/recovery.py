@@ -9,7 +9,7 @@ from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, has_settled, is_reachable, removal, why_unit_stays
 from node.state.jobs import is_finished_job, is_job, may_repeat
 from node.state.service_states import STEADY_STATES
-from node.state.tables.health import container_health, health_now, unhealthy_reason
+from node.state.tables.health import container_health, health_now, is_still_initializing, unhealthy_reason
 
 BATCH_DIVISOR = 10
 """A service's scale divided by this is how many containers may be replaced at a time; at least one."""
@@ -53,10 +53,11 @@ def _is_too_soon(plan: PlanBuilder, row: Container) -> bool:
 
 
 def _unhealthy_parts(plan: PlanBuilder, row: Container) -> list[Container]:
-    """Return what is unhealthy of a container and its sidekicks; nothing of a job that must not begin again."""
+    """Return the containers of a unit that are to be replaced as unhealthy; none of a job that must not run again."""
     if is_job(row) and (is_finished_job(row) or not may_repeat(row.launch)):
         return []
-    return [part for part in plan.allocations.unit_of(row) if _is_unhealthy(part)]
+    unit = plan.allocations.unit_of(row)
+    return [part for part in unit if _is_unhealthy(part) and not is_still_initializing(part, unit)]
 
 
 def _is_unhealthy(row: Container) -> bool:

@@ -24,7 +24,7 @@ from node.state.resources.holds import why_held
 from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import is_past_drain_deadline
-from node.state.tables.health import container_health, service_health, unhealthy_reason
+from node.state.tables.health import container_health, is_still_initializing, service_health, unhealthy_reason
 
 Requeue = Literal["change", "room", "stack", "next plan"]
 """The event after which a service or container must be planned again.
@@ -214,8 +214,8 @@ def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     down = explain_unreachable(plan, waiting)
     if down:
         return down
-    messages = (f"{row.title}: {row.seen.message}" for row in with_message)
-    return next(messages, None) or next(filter(None, map(_describe_health, waiting)), None)
+    messages = (f"{row.title}: {row.seen.message}{_why_not_restarted(plan, row)}" for row in with_message)
+    return next(messages, None) or next(filter(None, (_describe_health(plan, row) for row in waiting)), None)
 
 
 def _was_stopped(row: Container) -> bool:
@@ -223,7 +223,7 @@ def _was_stopped(row: Container) -> bool:
     return row.restarts_wanted >= row.seen.starts and row.seen.has_only_exited
 
 
-def _describe_health(row: Container) -> str | None:
+def _describe_health(plan: PlanBuilder, row: Container) -> str | None:
     """Return what the health of a running container waits for."""
     health, check = container_health(row), row.launch.health_check
     if health in (None, "healthy") or row.seen.status != "running":
@@ -236,7 +236,14 @@ def _describe_health(row: Container) -> str | None:
         probe = f"{line} on port {check.port}" if line else f"port {check.port}"
     if health != "unhealthy":
         return f"{row.title} is not healthy yet: no good answer from {probe}"
-    return f"{row.title} is unhealthy: {probe}: {unhealthy_reason(row)}"
+    return f"{row.title} is unhealthy: {probe}: {unhealthy_reason(row)}{_why_not_restarted(plan, row)}"
+
+
+def _why_not_restarted(plan: PlanBuilder, row: Container) -> str:
+    """Return the end of the message about a container that stays although it is unhealthy; empty for other ones."""
+    if container_health(row) != "unhealthy" or not is_still_initializing(row, plan.allocations.unit_of(row)):
+        return ""
+    return "; it is not restarted, because it has data and may still be initializing"
 
 
 def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:

@@ -7,7 +7,16 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.commands import Batch, RollBackUpgrade, SetContainerDesired, UpgradeService, UpgradeToService
+from node.commands import (
+    Batch,
+    Observation,
+    ReportContainers,
+    RestartContainer,
+    RollBackUpgrade,
+    SetContainerDesired,
+    UpgradeService,
+    UpgradeToService,
+)
 from node.model import Container, ContainerStatus, EngineHealth, Quorum, Sidekick, State
 from node.plan.leader.rounds import Planner
 from node.state.jobs import START_ONCE
@@ -155,14 +164,35 @@ def test_quorum_keeps_unhealthy_containers_until_enough_others_are_healthy() -> 
     assert [row.id for row in live(settled(judged(both, healthy=True, row=2)))] == [2, 3, 4]
 
 
-def test_container_with_data_on_its_host_restarts_there() -> None:
-    state = checked(scale=1)
-    row = msgspec.structs.replace(
-        state.containers[1], launch=launch(health_check=CHECK, data_volumes=("db:/var/lib/db",))
-    )
-    state = judged(msgspec.structs.replace(state, containers={1: row}), healthy=False)
-    state = planned(state)
+def database(**fields: Any) -> State:
+    return settled(with_service(with_stack(grown(2)), scale=1, launch=launch(data_volumes=("db:/db",), **fields)))
+
+
+def found_by_hosts(state: State, health: EngineHealth) -> State:
+    return judged(state, healthy=health == "healthy")
+
+
+def reported_by_docker(state: State, health: EngineHealth, **more: Any) -> State:
+    row = state.containers[1]
+    seen = msgspec.structs.replace(row.seen, health=health, **more)
+    observations = (Observation(container_id=1, seen=seen),)
+    return done(state, ReportContainers(node=state.hosts[row.host_id or 0].node, observations=observations))
+
+
+@pytest.mark.parametrize(("fields", "found"), [({"health_check": CHECK}, found_by_hosts), ({}, reported_by_docker)])
+def test_container_with_data_is_restarted_only_if_it_has_been_healthy(fields: dict[str, Any], found: Any) -> None:
+    state = planned(found(database(**fields), "unhealthy"))
+    assert (state.containers[1].desired, state.containers[1].restarts_wanted) == ("running", 0)
+    assert "not restarted, because it has data" in str(state.services[1].message)
+    state = planned(found(found(state, "healthy"), "unhealthy"))
     assert (state.containers[1].desired, state.containers[1].restarts_wanted) == ("running", 1)
+
+
+def test_health_of_an_earlier_run_does_not_let_a_check_kill_a_crash_recovery() -> None:
+    state = reported_by_docker(reported_by_docker(database(), "healthy"), "starting", starts=2)
+    state = reported_by_docker(state, "unhealthy")
+    commands = plan(state, ALL_UP, NOW + 3_600_000, Random(1))
+    assert not [each for each in commands if isinstance(each, RestartContainer | SetContainerDesired)]
 
 
 def test_upgrade_waits_until_its_new_containers_are_healthy() -> None:
