@@ -166,6 +166,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     is_paused: bool = False
     """Whether the container is paused. Its `status` is still `running` then."""
     health: EngineHealth = ""
+    is_health_inferred: bool = False
+    """Whether `health` is read from the last probes, as after a pause.  It can then change without an engine event."""
     health_output: str = ""
     """What the last check has written, if the container is unhealthy."""
     exit_code: int | None

@@ -24,6 +24,8 @@ from node.runtime.untrusted_files import read_head
 NAME_LABEL = "io.rancher.container.name"
 MAX_HEALTH_OUTPUT = 200
 """Maximum number of characters kept of a HEALTHCHECK's output."""
+DEFAULT_HEALTH_RETRIES = 3
+"""Docker's default for the failed probes in a row that make a container unhealthy."""
 _STATUS = {"created": "created", "running": "running", "paused": "running", "restarting": "running"}
 
 
@@ -47,7 +49,8 @@ def parse_created_container(row: Mapping[str, Any]) -> EngineContainer:
 
 def is_in_state(known: EngineContainer, state: str) -> bool:
     """Return whether what we know of a container is still true, now that Docker lists it with `state`."""
-    return (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
+    is_same = (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
+    return is_same and not known.is_health_inferred
 
 
 def inspect_container(
@@ -61,8 +64,7 @@ def inspect_container(
     state = found["State"]
     status = _STATUS.get(state["Status"], "exited")
     labels = found["Config"].get("Labels") or {}
-    health = str((state.get("Health") or {}).get("Status", ""))
-    health = health if health in get_args(EngineHealth) else ""
+    health, is_health_inferred = read_health(found)
     mounts = anonymous_mounts(found)
     unwritten = [each for each in mounts if not contents.has_data(each)]
     container = EngineContainer(
@@ -75,7 +77,8 @@ def inspect_container(
         status=status,  # type: ignore[arg-type]
         address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
         is_paused=state["Status"] == "paused",
-        health=health if status == "running" else "",  # type: ignore[arg-type]
+        health=health if status == "running" else "",
+        is_health_inferred=is_health_inferred and status == "running",
         health_output=_health_output(state) if health == "unhealthy" else "",
         exit_code=int(state["ExitCode"]) if status == "exited" else None,
         started=_milliseconds(state.get("StartedAt")),
@@ -102,6 +105,23 @@ def network_of(client: docker.APIClient, external_id: str, root: Path) -> Contai
         return ContainerNetwork(pid=pid, resolv_conf=read_head(root / f"proc/{pid}/root", "etc/resolv.conf"))
     except OSError as error:
         raise EngineError("failed", f"cannot read /etc/resolv.conf of the container: {error.strerror}") from None
+
+
+def read_health(found: Mapping[str, Any]) -> tuple[EngineHealth, bool]:
+    """Return the health in Docker's inspect response `found`, and whether it is inferred instead of Docker's status.
+
+    Docker sets the status `unhealthy` when it pauses a container, and keeps it until a probe passes.  So that status
+    counts only after as many failed probes as the check allows.
+    """
+    state = found["State"]
+    health = state.get("Health") or {}
+    status: EngineHealth = health["Status"] if health.get("Status") in get_args(EngineHealth) else ""
+    retries = (found["Config"].get("Healthcheck") or {}).get("Retries") or DEFAULT_HEALTH_RETRIES
+    if status != "unhealthy" or health.get("FailingStreak", 0) >= retries:
+        return status, False
+    started = datetime.fromisoformat(state["StartedAt"])
+    passed = (datetime.fromisoformat(probe["Start"]) for probe in health.get("Log") or () if probe["ExitCode"] == 0)
+    return "healthy" if any(at >= started for at in passed) else "starting", True
 
 
 def _health_output(state: Mapping[str, Any]) -> str:

@@ -109,6 +109,36 @@ async def test_container_paused_by_hand_is_listed_as_paused(engine: DockerEngine
         await engine.remove(external_id)
 
 
+async def test_pause_makes_no_container_unhealthy_but_failed_probes_after_it_do(engine: DockerEngine, lab: Lab) -> None:
+    async def health() -> str:
+        [found] = await engine.list_containers()
+        return found.health
+
+    async def becomes(wanted: str) -> None:
+        with trio.fail_after(30):
+            while await health() != wanted:
+                await trio.sleep(0.1)
+
+    spec = spec_of("corral-test/musl:latest", "r-probed", CLUSTER)
+    check = {"health_cmd": ("CMD-SHELL", "test ! -e /ill"), "health_interval_millis": 1000, "health_retries": 3}
+    external_id = await engine.create(replace(spec, launch=replace(spec.launch, **check)))
+    try:
+        await engine.start(external_id)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(engine.watch, lambda: None)
+            await becomes("healthy")
+            docker(lab, "exec", external_id, "touch", "/ill")
+            for command in ("pause", "unpause"):
+                docker(lab, command, external_id)
+                assert docker(lab, "inspect", "-f", "{{.State.Health.Status}}", external_id).strip() == "unhealthy"
+                assert await health() == "healthy"
+            await becomes("unhealthy")  # Docker sends no event for this, since its own status stays the same.
+            nursery.cancel_scope.cancel()
+    finally:
+        await engine.stop(external_id, 1)
+        await engine.remove(external_id)
+
+
 async def test_healthcheck_of_an_image_is_read_and_wakes_unless_it_is_left_out(engine: DockerEngine, lab: Lab) -> None:
     check = "HEALTHCHECK --interval=1s --retries=1 CMD echo not yet; test -e /healthy"
     made = docker(lab, "create", "corral-test/musl:latest").strip()
