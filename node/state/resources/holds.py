@@ -22,6 +22,11 @@ def is_held_volume(host: Host, name: str) -> bool:
     return name in host.outdated_volumes or any(name in hold.volumes for hold in host.holds)
 
 
+def is_leaving_volume(host: Host, name: str) -> bool:
+    """Whether a move of the volume away from this host is queued or under way, even if its containers still run."""
+    return any(move.is_open and name in move.volumes for move in host.volume_moves)
+
+
 def why_held(host: Host, row: Container) -> str | None:
     """Return why a container must not run on its host now, None if it may."""
     if not host.holds and not host.outdated_volumes:

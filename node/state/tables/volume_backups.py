@@ -13,6 +13,7 @@ from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, Report
 from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
+from node.state.resources.holds import is_leaving_volume
 from node.state.resources.slot_volumes import MAX_PATH
 from node.state.resources.volumes import (
     MAX_NAME,
@@ -64,7 +65,7 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
         raise RefusedError("MaxLimitExceeded", f"a backup or a restore has {limits}", "volumes")
     for each in command.volumes:
         _check_volume(txn, command, each)
-        _check_not_moved(command, host, each.name)
+        _check_not_moved(txn, command, host, each.name)
     if command.dead_host_id:
         _check_rescue(txn, command, host)
     for row in txn.table(VolumeTask).values():
@@ -101,8 +102,8 @@ def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> No
         raise RefusedError("Conflict", f"{name} has files of the repository: restore its snapshot into another folder")
 
 
-def _check_not_moved(command: CreateVolumeTask, host: Host, name: str) -> None:
-    if any(name in hold.volumes for hold in host.holds):
+def _check_not_moved(txn: Txn, command: CreateVolumeTask, host: Host, name: str) -> None:
+    if any(name in hold.volumes for hold in host.holds) or (txn.feature_level >= 5 and is_leaving_volume(host, name)):
         raise RefusedError("Conflict", f"{name} is being moved: see `node volume moves`")
     if command.operation == "backup" and name in host.outdated_volumes:
         raise RefusedError("Conflict", f"{host.name} has only an outdated copy of {name}: see `node volume ls`")

@@ -179,7 +179,7 @@ def test_restricted_members_have_no_say_in_backups() -> None:
     for command in (task(), c.RemoveBackupRepository(id=1), scheduled):
         with pytest.raises(RefusedError, match="your role restricted"):
             replica.apply(replace(command, is_restricted=True))
-    replica.apply(c.UpdateService(id=1, scale=2, is_restricted=True))
+    replica.apply(c.UpdateService(id=1, scale=0, is_restricted=True))
 
 
 def test_what_a_restore_keeps_of_a_protected_volume_is_protected_too() -> None:
@@ -197,3 +197,13 @@ def test_no_restore_replaces_the_repository(name: str) -> None:
     volume = TaskVolume(title=name, name=name, snapshot="0123abcd")
     with pytest.raises(RefusedError, match="files of the repository"):
         with_database("/srv/backups").apply(task(operation="restore", volumes=(volume,)))
+
+
+def test_a_scheduled_backup_waits_for_a_move_from_its_first_step() -> None:
+    replica = with_database(**{"corral.backup": "1h"})
+    replica.apply(c.MoveVolume(uuid="move", host_id=1, target_id=2, volumes=("db",)))
+    assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is None
+    with pytest.raises(RefusedError, match="db is being moved"):
+        replica.apply(task())
+    replica.apply(c.CancelVolumeMove(host_id=1, uuid="move"))
+    assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is not None
