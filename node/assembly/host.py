@@ -104,7 +104,7 @@ class HostParts:
             host_search=lambda: adapters.resolvers.current().search,
             is_refused=lambda: bool(base.link.refused_by),
             balancers=self.balancers,
-            quiesced=self.quiescer.held if self.quiescer else tuple,
+            quiescer=self.quiescer,
             signing_key=base.keys.lasting,
             fetch=lambda image: self.images.fetch(image),
             on_list=self.guard.note if self.guard else lambda containers: None,

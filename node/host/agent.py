@@ -9,7 +9,7 @@ A hold is a record in the state that keeps containers stopped while their volume
 
 import dataclasses
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -20,6 +20,7 @@ from node.auth.container_keys import container_secret
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
 from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
+from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
@@ -33,6 +34,7 @@ from node.plan.host.agent_steps import (
     Create,
     Launch,
     Pull,
+    Quiescence,
     Remove,
     Resolution,
     Resolve,
@@ -110,13 +112,13 @@ class Agent:
         balancers: Balancers | None = None,
         signing_key: Callable[[], bytes] = bytes,
         on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
-        quiesced: Callable[[], Collection[str]] = tuple,
+        quiescer: Quiescer | None = None,
         fetch: Fetch | None = None,
     ) -> None:
         """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
         domains; `is_refused` tells whether another host says that this one is no member; `signing_key` makes
-        the API keys of containers; `on_list` gets each list of the engine's containers; `quiesced` returns the
-        uuids of those that a backup or a restore needs as they are."""
+        the API keys of containers; `on_list` gets each list of the engine's containers; `quiescer` knows
+        the containers that a backup or a restore needs as they are."""
         self._me = me
         self._consensus = consensus
         self._engine = engine
@@ -128,7 +130,7 @@ class Agent:
         self._balancers = balancers
         self._signing_key = signing_key
         self._on_list = on_list
-        self._quiesced = quiesced
+        self._quiescer = quiescer
         self._fetch = fetch
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(MAX_PARALLEL_STEPS)
@@ -269,8 +271,9 @@ class Agent:
                 trio.current_time() + MAX_ROUND_INTERVAL,
             )
         # Taken before the listing: a step that ends meanwhile may not show in the list, and must still count as busy.
-        memory = self._memory
+        memory, quiesced = self._memory, self._quiesced()
         containers = await self._list()
+        quiesced |= self._quiesced()  # Before and after, or the list could show a planned stop as a crash.
         self._on_list(containers)
         busy = {key for key, attempt in memory.attempts.items() if attempt.busy is not None}
         await self._engine.drop_secrets(besides=busy | {one.uuid for one in containers})
@@ -292,6 +295,7 @@ class Agent:
                 may_run=may_run,
                 host_search=self._host_search(),
                 problems=self._balancers.problems() if self._balancers else None,
+                quiesced=quiesced,
             )
         )
         self._errors.note(plan.failures)
@@ -299,14 +303,17 @@ class Agent:
         if plan.observations:
             self._memory = note_reported(self._memory, plan.observations)
             nursery.start_soon(self._report, plan.observations)
-        quiesced = self._quiesced() if plan.actions else ()
-        for action in () if self._is_leaving else (each for each in plan.actions if each.key not in quiesced):
+        held = self._quiescer.held() if self._quiescer and plan.actions else ()
+        for action in () if self._is_leaving else (each for each in plan.actions if each.key not in held):
             log.info("%s: %s", type(action).__name__.lower(), action.why)
             self._memory = note_begun(self._memory, action)
             nursery.start_soon(self._act, action)
         if not has_caught_up:
             return CATCH_UP_POLL
         return MAX_ROUND_INTERVAL if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
+
+    def _quiesced(self) -> dict[str, Quiescence]:
+        return self._quiescer.quiesced() if self._quiescer else {}
 
     def _may_start_containers(self, state: State) -> bool:
         """Whether containers may start.  Until the leader has marked this host up, it may still move them.

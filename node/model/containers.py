@@ -25,6 +25,9 @@ class PortBinding(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     """Host address to bind; empty means every address."""
 
 
+QuiesceReason = Literal["", "backup", "restore"]
+"""The operation on a container's volumes for which its host has paused or stopped it; empty if there is none."""
+
 ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "error", "gone"]
 
 
@@ -60,6 +63,8 @@ class ContainerStatus(
     """Its anonymous volumes that hold data: path in the container → volume name."""
     host_volume: str = ""
     """One of its volumes that has options or another driver than `local`, and so may lead to any folder of the host."""
+    quiesced_for: Annotated[QuiesceReason, Since(5)] = ""
+    """Set while its host pauses or stops it on purpose, which then counts as no failure."""
 
     @property
     def has_only_exited(self) -> bool:

@@ -73,6 +73,8 @@ def reported_condition(row: Container) -> Condition:
     """Return a container's condition according to its host's last report."""
     seen = row.seen
     match container_state(row):
+        case "paused" if seen.quiesced_for:
+            return "changing"
         case "running":
             health = container_health(row)
             return "ok" if health in (None, "healthy") else "unhealthy" if health == "unhealthy" else "changing"

@@ -223,7 +223,8 @@ def _note_desired(writer: HistoryWriter, of: int, old: Container | None, new: Co
         writer.end(of, new.desired, about=new)
         writer.add(of, _EVENT_FOR_DESIRED[new.desired], about=new, why=new.message or why, lasts=new.removed is None)
     elif old.restarts_wanted < new.restarts_wanted:
-        writer.add(of, "stop" if _must_wait(writer, new) else "restart", about=new, why=why, lasts=True)
+        what = "stop" if _must_wait(writer, new) else "restart"
+        writer.add(of, what, about=new, why=why or _why_quiesced(new), lasts=True)
     elif old.host_id is None and new.host_id is not None:
         writer.add(of, "place", about=new, host=new.host_id, lasts=new.desired == "running")
     elif writer.who and (changes := ", ".join(_changes(old, new))):
@@ -233,7 +234,12 @@ def _note_desired(writer: HistoryWriter, of: int, old: Container | None, new: Co
 def _must_wait(writer: HistoryWriter, row: Container) -> bool:
     """Whether a container is stopped until its host, whose drain is over, is activated, or while it is held."""
     host = None if row.host_id is None else writer.txn.table(Host).get(row.host_id)
-    return host is not None and (is_past_drain_deadline(host) or why_held(host, row) is not None)
+    is_held = host is not None and (is_past_drain_deadline(host) or why_held(host, row) is not None)
+    return is_held or bool(row.seen.quiesced_for)
+
+
+def _why_quiesced(row: Container) -> str:
+    return row.seen.quiesced_for and f"for a {row.seen.quiesced_for}"
 
 
 def _note_observed(writer: HistoryWriter, of: int, old: Container, new: Container) -> None:
@@ -252,10 +258,10 @@ def _note_observed(writer: HistoryWriter, of: int, old: Container, new: Containe
         writer.add(of, "error", about=new, why=now.message or "", lasts=True)
     elif is_new and now.status == "none" and before.status in ("created", "running", "exited"):
         writer.add(of, "vanish", about=new, lasts=True)
-    if before.paused != now.paused:
-        writer.add(of, "pause", about=new, lasts=True) if now.paused else writer.end(
-            of, "running", ("pause",), about=new
-        )
+    if now.paused and not before.paused:
+        writer.add(of, "pause", about=new, why=_why_quiesced(new), lasts=True)
+    elif before.paused and not now.paused:
+        writer.end(of, "running", ("pause",), about=new)
     had, has = _health(old), _health(new)
     if had != has == "unhealthy":
         writer.add(of, "unhealthy", about=new, why=unhealthy_reason(new), lasts=True)

@@ -26,6 +26,7 @@ from node.plan.host.agent_steps import (
     Create,
     Launch,
     Pull,
+    Quiescence,
     Remove,
     Resolve,
     Restart,
@@ -131,12 +132,10 @@ def plan_host(
     now: int,
     *,
     state_is_current: bool,
-    may_run: bool = True,
-    host_search: tuple[str, ...] = (),
+    **options: Any,
 ) -> HostPlan:
-    """Run `host_steps` to completion without yielding, and return its plan."""
-    how: dict[str, Any] = {"state_is_current": state_is_current, "may_run": may_run, "host_search": host_search}
-    return finish(host_steps(state, host_id, have, memory, now, **how))
+    """Run `host_steps`, which takes the same `options`, to completion without yielding, and return its plan."""
+    return finish(host_steps(state, host_id, have, memory, now, state_is_current=state_is_current, **options))
 
 
 def host_steps(
@@ -150,6 +149,7 @@ def host_steps(
     may_run: bool = True,
     host_search: tuple[str, ...] = (),
     problems: Mapping[str, str] | None = None,
+    quiesced: Mapping[str, Quiescence] | None = None,
 ) -> Steps[HostPlan]:
     """Compute a host's plan, yielding to let other tasks run. The plan of a removed host is empty.
 
@@ -157,6 +157,7 @@ def host_steps(
     unknown to `state` are removed only if `state_is_current`, since a lagging replica lacks the newest ones. If
     `may_run` is false or the host has leftovers, containers are only stopped and removed. New containers inherit the
     DNS search domains in `host_search`. `problems` maps uuids of running containers to warnings to report.
+    `quiesced` has the containers that a backup or restore has paused or stopped, by their ids in Docker.
     """
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
@@ -189,6 +190,7 @@ def host_steps(
             warning = _problem_of(there, problems or {}) or _warning(state, row, host, attempt)
             seen = _deleted_job(state, row, there) or observe(row, there, attempt, warning)
             seen = _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
+            seen = _with_quiesce_reason(seen, quiesced or {})
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
@@ -639,6 +641,15 @@ def _with_backoff(
     if wait < MIN_REPORTED_BACKOFF_MS or row.restarts_wanted >= seen.starts:
         return seen
     return msgspec.structs.replace(seen, message=f"{seen.message}; it is crashing, so it waits {wait // 1000} s")
+
+
+def _with_quiesce_reason(seen: ContainerStatus, quiesced: Mapping[str, Quiescence]) -> ContainerStatus:
+    found = quiesced.get(seen.external_id or "")
+    if found is None or (seen.status != "running" and not found.stops):
+        return seen
+    reason = found.reason
+    how = "paused" if seen.paused else "stopped" if seen.status == "exited" else ""
+    return msgspec.structs.replace(seen, quiesced_for=reason, message=f"{how} for a {reason}" if how else seen.message)
 
 
 def count_starts(row: Container, there: EngineContainer) -> int:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from node.commands import Observation
 from node.model import ContainerStatus, ImageBuild
+from node.model.containers import QuiesceReason
 from node.model.timing import backoff
 from node.plan.host.logins import SealedLogin
 from node.plan.host.secret_files import SealedFiles
@@ -118,6 +119,15 @@ class Remove(AgentStep):
 
 
 AnyAction = Pull | Resolve | Create | Start | Stop | Restart | Remove
+
+
+@dataclass(frozen=True, slots=True)
+class Quiescence:
+    """What a backup or restore does to a container."""
+
+    reason: QuiesceReason
+    stops: bool
+    """Whether the container is stopped; otherwise it is only paused, and an exit is its own."""
 
 
 @dataclass(frozen=True, slots=True)

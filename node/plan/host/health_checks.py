@@ -147,7 +147,7 @@ class CheckSchedule:
         check = row.launch.health_check
         if check is None or row.removed is not None or row.desired != "running" or row.seen.status != "running":
             return None
-        if not self._ring.hosts or self._host_id not in self._ring.observers_of(row):
+        if row.seen.quiesced_for or not self._ring.hosts or self._host_id not in self._ring.observers_of(row):
             return None
         address = address_of(row, state)
         return None if address is None else CheckTarget(row.id, row.seen.starts, address, check)

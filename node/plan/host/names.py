@@ -419,7 +419,8 @@ def _is_label(text: str) -> bool:
 
 
 def _is_serving(row: Container, lost: frozenset[int]) -> bool:
-    if row.seen.paused:
+    # During the pause of a backup, clients wait a moment. Without the name they would fail.
+    if row.seen.paused and not row.seen.quiesced_for:
         return False
     return row.desired == "running" and row.seen.status == "running" and row.host_id not in lost
 

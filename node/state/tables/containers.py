@@ -432,6 +432,7 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         )
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
+        row = _with_planned_restart(row, seen)
         if _has_completed(host, row, seen):
             row = msgspec.structs.replace(row, completions=row.completions + 1)
         row = _note_host_volume(txn, row, seen.host_volume)
@@ -467,6 +468,13 @@ def _note_end(txn: Txn, row: Container) -> None:
         _retain_address(txn, row)
     elif should_auto_remove(row):
         set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
+
+
+def _with_planned_restart(row: Container, seen: ContainerStatus) -> Container:
+    """Record a stop for a backup or restore as a requested restart, so that it counts as neither a crash nor an end."""
+    if seen.quiesced_for and seen.status == "exited" and row.desired == "running":
+        return msgspec.structs.replace(row, restarts_wanted=max(row.restarts_wanted, seen.starts))
+    return row
 
 
 def _with_first_start(row: Container, seen: ContainerStatus) -> Container:

@@ -106,10 +106,12 @@ def container_health(row: Container) -> HealthState | None:
     """Return a container's overall health, or None if it has no health check or is not meant to run.
 
     To be healthy it must pass both the observers' check and Docker's HEALTHCHECK, where it has them. A paused container
-    is unhealthy.
+    is unhealthy, unless it is paused for a backup.
     """
     if row.desired != "running" or row.removed is not None:
         return None
+    if row.seen.quiesced_for:
+        return "reinitializing"
     runs = row.seen.status == "running"
     if runs and (row.seen.paused or row.seen.health == "unhealthy"):
         return "unhealthy"

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -89,7 +89,8 @@ class VolumeTaskRun:
         places = [await self.offload(self.files.locate, each.name) for each in volumes]
         if self.task.command:
             await self._run_command()
-        async with self.quiescer.holding([each.name for each in volumes], self.task.mode):
+        names, mode = [each.name for each in volumes], self.task.mode
+        async with nullcontext() if mode == "live" else self.quiescer.holding(names, mode):
             series = [await self._save(volume, place) for volume, place in zip(volumes, places, strict=True)]
         for volume, tag in zip(volumes, series, strict=True) if self.task.keep else ():
             await self._forget_old(volume, tag)
@@ -191,7 +192,7 @@ class VolumeTaskRun:
     async def _replace(self, moves: list[tuple[Path, Path]]) -> None:
         volumes = self.task.volumes
         names = [f"{each.name[:MAX_KEPT_NAME]}{kept_suffix(self.task)}" for each in volumes]
-        async with self.quiescer.holding([each.name for each in volumes], "stopped", readers=True):
+        async with self.quiescer.holding([each.name for each in volumes], "stopped", "restore"):
             kept = [
                 live.with_name(f"{live.name}{kept_suffix(self.task)}")
                 if is_folder(name)

@@ -16,7 +16,8 @@ import trio
 
 from node.capabilities.volumes.plan.backups import uses_any
 from node.model import BackupMode, Container, State
-from node.plan.host.agent_steps import stop_timeout_of
+from node.model.containers import QuiesceReason
+from node.plan.host.agent_steps import Quiescence, stop_timeout_of
 from node.ports import Engine, EngineContainer, EngineError, Offload, VolumeFiles
 from node.store.files import write_private
 
@@ -32,6 +33,7 @@ class _Quiesced(msgspec.Struct):
     paused: list[str] = []
     stopped: dict[str, int | None] = {}
     """The start time of each stopped container, which identifies the run that was to be stopped."""
+    reason: QuiesceReason = "backup"
 
 
 @dataclass(slots=True, eq=False)
@@ -46,7 +48,7 @@ class Quiescer:
     """The file in which the quiesced containers are recorded."""
     offload: Offload
     on_release: Callable[[], None] = lambda: None
-    """Called when a `holding` block ends, except in the mode `live`."""
+    """Called when a `holding` block ends."""
     _names: Collection[str] = ()
     _noted: _Quiesced = field(default_factory=_Quiesced)
 
@@ -67,19 +69,22 @@ class Quiescer:
         rows = self.state().containers.values() if self._names else ()
         return {row.uuid for row in rows if row.seen.external_id in self._ids() or uses_any(row, self._names)}
 
+    def quiesced(self) -> dict[str, Quiescence]:
+        """Return the containers that are paused or stopped, by their ids in Docker."""
+        return {each: Quiescence(self._noted.reason, stops=each in self._noted.stopped) for each in self._ids()}
+
     def _ids(self) -> Collection[str]:
         return (*self._noted.paused, *self._noted.stopped)
 
     @asynccontextmanager
-    async def holding(self, names: Collection[str], mode: BackupMode, *, readers: bool = False) -> AsyncIterator[None]:
+    async def holding(
+        self, names: Collection[str], mode: BackupMode, reason: QuiesceReason = "backup"
+    ) -> AsyncIterator[None]:
         """Pause or stop, as `mode` says, the containers that write to the volumes `names`, until the block ends.
 
-        With `readers`, containers that mount them read-only are included. The mode `live` does nothing.
+        A restore also stops the containers that mount them read-only.
         """
-        if mode == "live":
-            yield
-            return
-        self._names = names
+        self._names, self._noted.reason, readers = names, reason, reason == "restore"
         try:
             await self.quiesce(mode, readers=readers)
             await self.quiesce(mode, readers=readers)  # The agent may have been starting one.
@@ -127,9 +132,8 @@ class Quiescer:
     async def _start(self, container: EngineContainer) -> None:
         try:
             if container.status == "running" and container.started == self._noted.stopped[container.external_id]:
-                await self.engine.stop(
-                    container.external_id, stop_timeout_of(container)
-                )  # Docker may still be stopping it.
+                # Docker may still be stopping it.
+                await self.engine.stop(container.external_id, stop_timeout_of(container))
             await self.engine.start(container.external_id)
         except EngineError as error:
             if error.code == "unavailable":

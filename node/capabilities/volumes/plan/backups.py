@@ -137,6 +137,8 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
             continue
         if any(is_held_volume(host, volume.name) or is_leaving_volume(host, volume.name) for volume in each.volumes):
             continue  # It would be refused, and keep the others waiting.
+        if _is_on_trial(state, each.row):
+            continue
         since, wait = each.row.created, min(schedule.every_ms, FIRST_MS)
         if each.last is not None:
             since, wait = (
@@ -156,6 +158,13 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
         )
         found.append((now if since > now + wait else since + wait, command))  # The clock may have been set back.
     return min(found, key=lambda each: each[0], default=None)
+
+
+def _is_on_trial(state: State, row: Container) -> bool:
+    """Whether an upgrade is judging how steadily the container's service runs, which a backup's pause would disturb."""
+    service = state.services.get(row.service_id or 0)
+    upgrade = service.upgrade if service is not None and service.state == "upgrading" else None
+    return upgrade is not None and bool(upgrade.roll_back_after_ms or upgrade.monitor_ms)
 
 
 def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, int] | None]:

@@ -75,8 +75,9 @@ def monitoring_message(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Contai
 
 
 def _is_unready(plan: PlanBuilder, row: Container) -> bool:
-    """Whether a container does not run or is not healthy, and its host is not the reason."""
-    return is_reachable(plan, row) and not has_settled(plan, row)
+    """Whether a container does not run or is not healthy, and neither its host nor a backup is the reason."""
+    is_quiesced = any(part.seen.quiesced_for for part in plan.allocations.unit_of(row))
+    return is_reachable(plan, row) and not is_quiesced and not has_settled(plan, row)
 
 
 def _up_since(plan: PlanBuilder, row: Container) -> int:

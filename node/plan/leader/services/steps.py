@@ -207,6 +207,8 @@ def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
             return f"{row.title} is on {host.name}, which is drained: `node host activate {host.name}` starts it again"
         if host is not None and host.up and (held := why_held(host, row)):
             return f"{row.title}: {held}"
+        if row.seen.quiesced_for and is_reachable(plan, row):
+            return f"{row.title} waits for a {row.seen.quiesced_for} of its data: see `node volume tasks`"
     with_message = [row for row in waiting if row.seen.message and not _was_stopped(row)]
     for row in with_message:
         if row.seen.status in ("error", "exited") and is_reachable(plan, row):

@@ -207,3 +207,9 @@ def test_a_scheduled_backup_waits_for_a_move_from_its_first_step() -> None:
         replica.apply(task())
     replica.apply(c.CancelVolumeMove(host_id=1, uuid="move"))
     assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is not None
+
+
+def test_a_scheduled_backup_waits_while_an_upgrade_judges_its_containers() -> None:
+    replica = with_database(**{"corral.backup": "1h"})
+    replica.apply(c.UpgradeService(id=1, launch=replica.state.services[1].launch, roll_back_after_ms=60_000))
+    assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is None
