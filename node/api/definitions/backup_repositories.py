@@ -150,7 +150,10 @@ SNAPSHOT_LIST_INPUT = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
-_SNAPSHOTS = f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`"
+_SNAPSHOTS = (
+    f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`, and "
+    "`isTorn` if snapshots of the backup's other volumes are missing"
+)
 SNAPSHOT_LIST = Definition(
     id="snapshotList",
     plural="snapshotLists",

@@ -47,8 +47,10 @@ def _describe_snapshot(snapshot: Json) -> str:
 def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
     """Return a volume's latest snapshot, preferring those of this environment.
 
-    If several hosts have a volume of this name, only snapshots from the same host count.
+    If several hosts have a volume of this name, only snapshots from the same host count. Torn ones never do: they do
+    not fit the latest snapshots of the service's other volumes.
     """
+    snapshots = [each for each in snapshots if not each.get("isTorn")]
     title, host = volume["volume"], volume["host"]
     is_per_host = sum(each["volume"] == title for each in known) > 1
     own = [each for each in snapshots if each["volume"] == title and (each["host"] == host or not is_per_host)]
@@ -88,7 +90,7 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
     "backup",
     cls=CliCommand,
     examples=(
-        "node volume backup shop_db --mode paused",
+        "node volume backup shop_db",
         "node volume backup shop/db --command 'pg_dumpall >/data/all.sql'",
     ),
 )
@@ -104,8 +106,9 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
 def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None) -> None:
     """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
 
-    --mode and --command default to the labels corral.backup.mode and corral.backup.command. If no mode is set, the
-    containers keep running (live).
+    --mode and --command default to the labels corral.backup.mode and corral.backup.command. The default mode,
+    paused, copies the data while the containers run, and pauses them only to copy what has changed since. The mode live
+    never pauses them, and is not safe for databases.
     """
     known, by_host = _list_volumes(session, find_repository(session)), dict[str, list[str]]()
     for text in volumes:
@@ -128,7 +131,7 @@ def snapshots(session: ApiSession, volume: str | None) -> None:
         Column("ID", lambda row: row["id"][:8]),
         Column("VOLUME", lambda row: row["volume"], is_whole=True),
         Column("HOST", lambda row: row["host"]),
-        Column("MODE", lambda row: row["mode"]),
+        Column("MODE", lambda row: row["mode"] + (", torn" if row.get("isTorn") else "")),
         Column("TAKEN", lambda row: render_moment(row["time"] / 1000, time.time())),
     )
     session.printer.rows(columns, snapshots_in(session, find_repository(session), volume))

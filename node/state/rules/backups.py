@@ -51,7 +51,7 @@ def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
     keep = [_KEEP.fullmatch(each.strip()) for each in labels.get(KEEP_LABEL, DEFAULT_KEEP).split(",", 6)]
     if not all(keep):
         raise ValueError(f"{KEEP_LABEL} is a number of snapshots, or a list such as {DEFAULT_KEEP}")
-    mode, command = labels.get(MODE_LABEL, "live"), labels.get(COMMAND_LABEL, "")
+    mode, command = labels.get(MODE_LABEL, "paused"), labels.get(COMMAND_LABEL, "")
     if mode not in get_args(BackupMode):
         raise ValueError(f"{MODE_LABEL} is live, paused or stopped")
     if len(command) > MAX_COMMAND:

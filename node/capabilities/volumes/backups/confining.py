@@ -18,30 +18,31 @@ _RDONLY, _NODEV, _NOSYMFOLLOW, _MS_PRIVATE = 0x1, 0x4, 0x200000, 0x40000
 _CLONE_FS, _CLONE_NEWNS = 0x200, 0x20000
 
 
-def open_without_links(folder: Path, root: Path = HOST_ROOT) -> int:
-    """Mount `folder` read-only with `nosymfollow`, and return the mount's file descriptor; raises OSError.
+def open_without_links(folder: Path, root: Path = HOST_ROOT, *, is_writable: bool = False) -> int:
+    """Mount `folder` with `nosymfollow`, read-only by default, and return the mount's file descriptor; raises OSError.
 
     `root` is where this process sees the host's file system: `/`, or a path in /proc if Corral runs in a container.
     `folder` must include that prefix. The caller closes the descriptor.
     """
     if root == Path("/"):
-        return _open_view(folder)
+        return _open_view(folder, is_writable)
     with ThreadPoolExecutor(1) as thread:  # It ends here, since it is in the host's namespace afterwards.
-        return thread.submit(_open_view_of_host, folder, root).result()
+        return thread.submit(_open_view_of_host, folder, root, is_writable).result()
 
 
-def _open_view_of_host(folder: Path, root: Path) -> int:
+def _open_view_of_host(folder: Path, root: Path, is_writable: bool) -> int:
     """Enter the host's mount namespace and open the view there: only mounts of the own namespace can be cloned."""
     libc = ctypes.CDLL(None, use_errno=True)
     with (root.parent / "ns/mnt").open("rb") as namespace:
         _checked(libc.unshare(_CLONE_FS))
         _checked(libc.setns(namespace.fileno(), _CLONE_NEWNS))
-    return _open_view("/" / folder.relative_to(root))
+    return _open_view("/" / folder.relative_to(root), is_writable)
 
 
-def _open_view(folder: Path) -> int:
+def _open_view(folder: Path, is_writable: bool) -> int:
     view = _call(_OPEN_TREE, _AT_FDCWD, bytes(folder), _OPEN_TREE_CLONE | _AT_RECURSIVE | os.O_CLOEXEC)
-    wanted = struct.pack("4Q", _RDONLY | _NODEV | _NOSYMFOLLOW, 0, _MS_PRIVATE, 0)
+    to_set, to_clear = (0, _RDONLY) if is_writable else (_RDONLY, 0)
+    wanted = struct.pack("4Q", to_set | _NODEV | _NOSYMFOLLOW, to_clear, _MS_PRIVATE, 0)
     try:
         _call(_MOUNT_SETATTR, view, b"", _AT_EMPTY_PATH | _AT_RECURSIVE, wanted, len(wanted))
     except OSError:

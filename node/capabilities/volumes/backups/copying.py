@@ -1,20 +1,33 @@
-"""Executes one volume task: a backup of volumes to a restic repository, or a restore from it."""
+"""Executes one volume task: a backup of volumes to a restic repository, or a restore from it.
+
+Unless its mode is `live`, a backup has two passes. The *precopy* runs beside the containers, and its snapshot is only
+temporary. Then the containers are paused or stopped while restic reads what has changed, so the snapshots are
+crash-consistent: they show all volumes as a power failure would have left them.
+"""
 
 import os
-from collections.abc import Awaitable, Callable
-from contextlib import ExitStack, nullcontext, suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from pathlib import Path
 
 import msgspec
 import trio
 
+from node.capabilities.volumes.backups.change_tracking import flush, mark_changed
 from node.capabilities.volumes.backups.confining import open_without_links
 from node.capabilities.volumes.backups.quiescing import Quiescer
-from node.capabilities.volumes.backups.restic import Restic, ResticError, WorkFolder
+from node.capabilities.volumes.backups.restic import (
+    RepositoryLockedError,
+    Restic,
+    ResticError,
+    WorkFolder,
+    read_listing,
+)
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
-from node.capabilities.volumes.plan.snapshots import TAG, tag_of
+from node.capabilities.volumes.plan.snapshots import TAG, group_tag, read_tags, tag_of
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
@@ -26,6 +39,16 @@ HELD_TIMEOUT = 3600.0
 """Time limit for backing up a volume while its containers are paused or stopped, in seconds."""
 STEP_TIMEOUT = 3600.0
 """Time limit in seconds for the pre-backup command, for pruning, and for waiting on another host's lock."""
+STALL_TIMEOUT = 60.0
+"""Seconds without progress after which paused or stopped containers go on, and the backup fails."""
+MAX_QUIESCE_ATTEMPTS = 3
+"""How often one backup pauses or stops its containers, if it then finds the repository locked."""
+PRECOPY = "corral-precopy"
+"""The restic tag of precopies.  They lack the tags by which restores and retention find snapshots."""
+FLUSHED = "flushed"
+"""The restic tag of snapshots whose file times are reliable enough to skip files; see `change_tracking`."""
+MAX_FORGOTTEN = 1000
+"""Most precopies that one backup removes."""
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
 SCHEDULED, PARTIAL = "scheduled", "incomplete"
@@ -43,6 +66,8 @@ class _ResticLine(msgspec.Struct):
     """What we need of any line of restic's JSON."""
 
     percent_done: float = 0.0
+    bytes_done: int = 0
+    files_done: int = 0
     snapshot_id: str = ""
     total_bytes_processed: int = 0
     total_size: int = 0
@@ -52,6 +77,32 @@ def _read_line(line: bytes) -> _ResticLine:
     with suppress(msgspec.DecodeError):
         return msgspec.json.decode(line, type=_ResticLine)
     return _ResticLine()
+
+
+def _read_earlier_snapshots(listing: bytes) -> tuple[dict[str, str], list[str]]:
+    """Split the output of `restic snapshots`, oldest first, into the last snapshot of each volume and the precopies."""
+    snapshots = read_listing(listing)
+    latest = {read_tags(each.tags).get("volume", ""): each.id for each in snapshots if FLUSHED in each.tags}
+    return latest, [each.id for each in snapshots if PRECOPY in each.tags]
+
+
+def _based_on(parent: str | None) -> tuple[str, ...]:
+    """Return the options that let restic skip unchanged files by this snapshot, and never by one of its own choice."""
+    return ("--parent", parent) if parent else ("--force",)
+
+
+class UnconfinedError(OSError):
+    """This host cannot keep restic from following links, which it must while containers can change them."""
+
+
+def _open(folder: Path, is_quiesced: bool) -> int:
+    """Open a folder so that restic follows no symlink; if the host cannot enforce that, no container may be running."""
+    try:
+        return open_without_links(folder)
+    except OSError as error:
+        if is_quiesced:
+            return os.open(folder, os.O_PATH)
+        raise UnconfinedError(f"this host cannot keep restic inside the data ({error.strerror}): {NOT_LIVE}") from None
 
 
 @dataclass(slots=True, eq=False)
@@ -74,26 +125,80 @@ class VolumeTaskRun:
     progress: str = ""
     """A description of the current step, for the caller to poll."""
     _results: list[str] = field(default_factory=list)
+    _optional_step: trio.CancelScope = field(default_factory=trio.CancelScope)
+    """The scope of the latest step that `give_way` may end."""
 
     async def run(self) -> str:
         """Run the task and return a summary of what was done."""
         self.progress = "opening the repository"
-        # This takes a lock: containers are not stopped for a repository that is away, or that another host prunes.
         await self.restic.check()
-        await self.restic.run("list", "keys", timeout=STEP_TIMEOUT)
         await (self._back_up() if self.task.operation == "backup" else self._restore())
         return "; ".join(self._results)
 
+    def give_way(self) -> None:
+        """Let a restore go first: end the wait for a lock or the removal of old snapshots, but no copying."""
+        self._optional_step.cancel()
+
     async def _back_up(self) -> None:
-        volumes = self.task.volumes
-        places = [await self.offload(self.files.locate, each.name) for each in volumes]
+        places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}
+        parents, precopies = await self._find_earlier_snapshots()
         if self.task.command:
             await self._run_command()
-        names, mode = [each.name for each in volumes], self.task.mode
-        async with nullcontext() if mode == "live" else self.quiescer.holding(names, mode):
-            series = [await self._save(volume, place) for volume, place in zip(volumes, places, strict=True)]
-        for volume, tag in zip(volumes, series, strict=True) if self.task.keep else ():
-            await self._forget_old(volume, tag)
+        if self.task.mode == "live":
+            series = {volume: await self._save(volume, place) for volume, place in places.items()}
+        else:
+            since = await self.offload(flush, places.values())
+            for volume, place in places.items():
+                if snapshot := await self._precopy(volume, place, parents.get(volume.title)):
+                    parents[volume.title] = snapshot
+                    precopies.append(snapshot)
+            await self._save_quiesced(places, parents, since)
+            series = dict.fromkeys(places, SCHEDULED)
+        with trio.CancelScope() as self._optional_step:
+            await self._forget_precopies(precopies)
+            for volume, tag in series.items() if self.task.keep else ():
+                await self._forget_old(volume, tag)
+
+    async def _find_earlier_snapshots(self) -> tuple[dict[str, str], list[str]]:
+        """Return this host's latest FLUSHED snapshot by volume title, and its leftover precopies.
+
+        This waits until no other host has locked the repository, so that containers are not paused in vain.
+        """
+        self.progress = "opening the repository"
+        tags = (word for each in (FLUSHED, PRECOPY) for word in ("--tag", f"{each},{self._environment_tag}"))
+        with trio.CancelScope() as self._optional_step:
+            listing = await self.restic.run("snapshots", "--json", "--host", self._host, *tags, timeout=STEP_TIMEOUT)
+            parents, precopies = await self.offload(_read_earlier_snapshots, listing)
+            return parents, precopies
+        raise ResticError("it was still waiting for the repository, and a restore had to go first: run it again")
+
+    async def _precopy(self, volume: TaskVolume, place: Path, parent: str | None) -> str:
+        """Copy a volume while its containers run, and return the snapshot's id; empty if this host cannot do that."""
+        options = ("--host", self._host, "--tag", f"{PRECOPY},{self._environment_tag}", *_based_on(parent))
+        with suppress(UnconfinedError):
+            return (await self._run_backup(volume, place, options, is_quiesced=False))[0].snapshot_id
+        return ""
+
+    async def _save_quiesced(self, places: Mapping[TaskVolume, Path], parents: Mapping[str, str], since: int) -> None:
+        """Save all volumes as they are at one instant, reading only what has changed since their `parents`.
+
+        If another host has locked the repository by then, the containers go on, and are paused again later.
+        """
+        for attempts_left in reversed(range(MAX_QUIESCE_ATTEMPTS)):
+            await self.offload(flush, places.values())  # So that little is left to flush during the pause.
+            self._results.clear()
+            group = group_tag(f"{self.task.uuid[:12]}.{attempts_left}", len(places))
+            try:
+                async with self.quiescer.holding([each.name for each in places], self.task.mode):
+                    for volume, place in places.items():
+                        is_marked = await self.offload(mark_changed, place, since, STALL_TIMEOUT)
+                        basis = ("--tag", FLUSHED, *_based_on(parents.get(volume.title))) if is_marked else ("--force",)
+                        await self._save(volume, place, "--tag", group, *basis)
+                return
+            except RepositoryLockedError:
+                if not attempts_left:
+                    raise
+            await self._find_earlier_snapshots()
 
     async def _run_command(self) -> None:
         self.progress, row, output_tail = "running the command", self.state.containers.get(self.task.container_id), b""
@@ -110,40 +215,31 @@ class VolumeTaskRun:
             raise EngineError("failed", f"the command has ended with {code} in {row.title}: {last}")
         raise EngineError("failed", f"the command has not ended in {STEP_TIMEOUT:.0f} s")
 
+    @property
+    def _host(self) -> str:
+        return self.state.hosts[self.task.host_id].name
+
+    @property
+    def _environment_tag(self) -> str:
+        return tag_of("environment", self.state.environments[self.task.environment_id].uuid)
+
     def _selection(self, volume: TaskVolume, series: str = SCHEDULED) -> tuple[str, ...]:
         """Return the options that mark the snapshots of a volume, and that find them again."""
-        environment = self.state.environments[self.task.environment_id].uuid
-        tags = [TAG, tag_of("volume", volume.title), tag_of("environment", environment)]
-        tags += [series] if self.task.keep else []
-        return "--host", self.state.hosts[self.task.host_id].name, "--tag", ",".join(tags)
+        tags = [TAG, tag_of("volume", volume.title), self._environment_tag, *([series] if self.task.keep else [])]
+        return "--host", self._host, "--tag", ",".join(tags)
 
-    async def _save(self, volume: TaskVolume, place: Path) -> str:
-        """Back up one volume and return the snapshot's series tag."""
-        saved, is_live, warning = _ResticLine(), self.task.mode == "live", ""
-
-        def note(text: bytes) -> None:
-            nonlocal saved
-            line = _read_line(text)
-            saved, self.progress = line if line.snapshot_id else saved, f"{volume.title}: {line.percent_done:.0%}"
-
-        # From the folder above, so that the snapshot has the owner and the mode of the volume itself.
-        marks = (*self._selection(volume), "--tag", tag_of("mode", self.task.mode))
-        words = ("backup", "--json", *marks, "--", place.name)
-        try:
-            timeout = COPY_TIMEOUT if is_live else HELD_TIMEOUT
-            with ExitStack() as stack:
-                stack.callback(os.close, above := await self.offload(self._open, place.parent))
-                await self.restic.run(*words, cwd=WorkFolder(place.parent, above), on_line=note, timeout=timeout)
-        except ResticError as error:
-            if error.status != INCOMPLETE or not saved.snapshot_id:
-                raise
-            if not is_live:
-                await self.restic.run("forget", saved.snapshot_id, timeout=60.0)
-                raise
-            warning = ", without files that went away or could not be read"
+    async def _save(self, volume: TaskVolume, place: Path, *options: str) -> str:
+        """Make the snapshot of one volume that users see, and return its series tag; `options` are restic's."""
+        is_live = self.task.mode == "live"
+        options = (*self._selection(volume), "--tag", tag_of("mode", self.task.mode), *options)
+        saved, omission = await self._run_backup(volume, place, options, is_quiesced=not is_live)
+        if omission and not is_live:
+            await self.restic.run("forget", saved.snapshot_id, timeout=STALL_TIMEOUT)
+            raise omission
         # Restic gives a snapshot with other tags another id.
-        is_kept_separately = bool(warning and self.task.keep)
+        is_kept_separately = bool(omission and self.task.keep)
         name = "a snapshot" if is_kept_separately else f"snapshot {saved.snapshot_id[:8]}"
+        warning = ", without files that went away or could not be read" if omission else ""
         self._results.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
         if is_kept_separately:
             with suppress(ResticError):  # A repository that refuses this refuses to forget, too.
@@ -151,14 +247,44 @@ class VolumeTaskRun:
                 await self.restic.run(*words, timeout=STEP_TIMEOUT)
         return PARTIAL if is_kept_separately else SCHEDULED
 
-    def _open(self, folder: Path) -> int:
-        """Open a folder so that restic follows no symlink; if the host cannot enforce that, refuse live backups."""
-        try:
-            return open_without_links(folder)
-        except OSError as error:
-            if self.task.mode != "live":
-                return os.open(folder, os.O_PATH)
-            raise OSError(f"this host cannot keep restic inside the data ({error.strerror}): {NOT_LIVE}") from None
+    async def _run_backup(
+        self, volume: TaskVolume, place: Path, options: Sequence[str], *, is_quiesced: bool
+    ) -> tuple[_ResticLine, ResticError | None]:
+        """Run `restic backup`, and return its summary, with its error if the snapshot lacks files.
+
+        While containers wait (`is_quiesced`), it fails after STALL_TIMEOUT without progress, and waits for no lock.
+        """
+        last, patience = _ResticLine(), STALL_TIMEOUT if is_quiesced else inf
+        stall, step = trio.move_on_after(patience), " (changes)" if is_quiesced else ""
+
+        def note(text: bytes) -> None:
+            nonlocal last
+            if (line := _read_line(text)) != last and not last.snapshot_id:
+                last, stall.deadline = line, trio.current_time() + patience
+                self.progress = f"{volume.title}{step}: {1 if line.snapshot_id else line.percent_done:.0%}"
+
+        # From the folder above, so that the snapshot has the owner and the mode of the volume itself.
+        words, timeout = ("backup", "--json", *options, "--", place.name), HELD_TIMEOUT if is_quiesced else COPY_TIMEOUT
+        with ExitStack() as stack, stall:
+            stack.callback(os.close, above := await self.offload(_open, place.parent, is_quiesced))
+            try:
+                cwd = WorkFolder(place.parent, above)
+                await self.restic.run(*words, cwd=cwd, on_line=note, timeout=timeout, waits_for_lock=not is_quiesced)
+            except ResticError as error:
+                if error.status != INCOMPLETE or not last.snapshot_id:
+                    raise
+                return last, error
+            return last, None
+        advice = f"is {self.restic.location} reachable?"
+        raise ResticError(f"restic has made no progress for {patience:.0f} s, so the containers go on: {advice}")
+
+    async def _forget_precopies(self, snapshots: Sequence[str]) -> None:
+        """Remove precopies if the repository allows that now; otherwise the next backup tries again."""
+        if snapshots:
+            self.progress = "removing temporary snapshots"
+            with suppress(ResticError):
+                words = ("forget", "--quiet", *snapshots[-MAX_FORGOTTEN:])
+                await self.restic.run(*words, timeout=STALL_TIMEOUT, waits_for_lock=False)
 
     async def _forget_old(self, volume: TaskVolume, series: str) -> None:
         self.progress = f"{volume.title}: removing old snapshots"
@@ -171,15 +297,16 @@ class VolumeTaskRun:
 
     async def _restore(self) -> None:
         stagings, moves = list[Path](), list[tuple[Path, Path]]()
+        # The lock may be a dead host's. A prune that deletes data meanwhile fails the restore, and harms nothing.
+        read = partial(self.restic.run, "--no-lock")
         try:
             for number, volume in enumerate(self.task.volumes):
                 self.progress = f"{volume.title}: fetching snapshot {volume.snapshot[:8]}"
-                size = _read_line(await self.restic.run("stats", "--json", volume.snapshot, timeout=STEP_TIMEOUT))
+                size = _read_line(await read("stats", "--json", volume.snapshot, timeout=STEP_TIMEOUT))
                 live = await self.offload(partial(self.files.locate, volume.name, create=True))
                 staging = await self.offload(make_staging, live, f"{self.task.uuid[:8]}.{number}", size.total_size)
                 stagings.append(staging)
-                words = ("restore", "--verify", "--target", str(staging), volume.snapshot)
-                await self.restic.run(*words, timeout=COPY_TIMEOUT)
+                await read("restore", "--verify", "--target", str(staging), volume.snapshot, timeout=COPY_TIMEOUT)
                 moves.append((await self.offload(restored_in, staging), live))
             self.progress = REPLACING
             await self.report_progress(REPLACING)

@@ -96,13 +96,21 @@ class VolumeBackups:
             return IDLE
         if not self.is_current():
             return RETRY
-        tasks = (row for row in state.volume_tasks.values() if row.host_id == host.id and row.finished is None)
-        if (task := min(tasks, key=lambda row: row.id, default=None)) is not None:
+        if (task := self._next_task(host.id)) is not None:
             if self._outcome is None or self._outcome.id != task.id:
                 self._outcome = await self._carry_out(task)
             await self.replica.submit(self._outcome)
             return 0.0
         return IDLE if repository_of(state, host.environment_id) is None else await self._follow_schedules(host)
+
+    def _next_task(self, host_id: int) -> VolumeTask | None:
+        """Return the task that has begun, else the oldest restore, else the oldest backup."""
+        tasks = self._open_tasks(host_id)
+        return min(tasks, key=lambda row: (row.started is None, row.operation != "restore", row.id), default=None)
+
+    def _open_tasks(self, host_id: int) -> list[VolumeTask]:
+        tasks = self.replica.state.volume_tasks.values()
+        return [row for row in tasks if row.host_id == host_id and row.finished is None]
 
     async def _follow_schedules(self, host: Host) -> float:
         now = self.now_ms()
@@ -145,9 +153,11 @@ class VolumeBackups:
         return outcome
 
     async def _watch(self, copy: VolumeTaskRun, scope: trio.CancelScope) -> None:
-        """Report the progress, and end a task that was canceled."""
+        """Report the progress, end a task that was canceled, and keep a backup from delaying a restore needlessly."""
         while True:
             await trio.sleep(PROGRESS_INTERVAL)
+            if any(each.operation == "restore" for each in self._open_tasks(copy.task.host_id)):
+                copy.give_way()
             row = self.replica.state.volume_tasks.get(copy.task.id)
             if row is None or row.finished is not None:
                 scope.cancel()

@@ -104,7 +104,8 @@ class Quiescer:
         found = [each for each in await self.offload(self.files.containers_with, self._names) if readers or each.writes]
         ours = {each.external_id: each for each in await self.engine.list_containers()}
         if others := [each.name for each in found if each.external_id not in ours]:
-            raise EngineError("invalid", f"{others[0]} has the data, and is no container of the cluster: stop it first")
+            advice = "stop it first" if readers else "stop it first, or use the mode live"
+            raise EngineError("invalid", f"{others[0]} has the data, and is no container of the cluster: {advice}")
         for each in found:
             container = ours[each.external_id]
             if mode == "stopped":

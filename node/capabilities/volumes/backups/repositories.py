@@ -2,14 +2,20 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import trio
 
-from node.capabilities.volumes.backups.restic import CHECK_TIMEOUT, Restic, ResticError, open_sealed_repository
-from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, tag_of
+from node.capabilities.volumes.backups.restic import (
+    CHECK_TIMEOUT,
+    Restic,
+    ResticError,
+    open_sealed_repository,
+    read_listing,
+)
+from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, torn_groups
 from node.model import RefusedError, SealedSecret, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
@@ -54,15 +60,6 @@ QUERY_REPOSITORY = Rpc(
     timeout=TIMEOUT + 2,
     errors=(RefusedError,),
 )
-
-
-class _ListedSnapshot(msgspec.Struct, frozen=True):
-    """As restic prints it."""
-
-    id: str
-    time: str
-    hostname: str = ""
-    tags: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, eq=False)
@@ -128,20 +125,17 @@ class Repositories:
 
 async def list_snapshots(restic: Restic, volume: str, offload: Offload) -> Sequence[VolumeSnapshot]:
     """Return the snapshots of a volume (empty: of all), the newest first; raises ResticError."""
-    tags = f"{TAG},{tag_of('volume', volume)}" if volume else TAG
-    printed = await restic.run("--no-lock", "snapshots", "--json", "--tag", tags, timeout=CHECK_TIMEOUT)
-    try:
-        found: Sequence[VolumeSnapshot] = await offload(_read_snapshots, printed)
-    except ValueError as error:
-        raise ResticError(f"restic's list of snapshots cannot be read: {error}") from None
+    printed = await restic.run("--no-lock", "snapshots", "--json", "--tag", TAG, timeout=CHECK_TIMEOUT)
+    found: Sequence[VolumeSnapshot] = await offload(_read_snapshots, printed, volume)
     return found
 
 
-def _read_snapshots(printed: bytes) -> Sequence[VolumeSnapshot]:
-    found = []
-    for each in msgspec.json.decode(printed, type=list[_ListedSnapshot] | None) or ():
-        tags = read_tags(each.tags)
-        named = {name: tags.get(name, "")[:2048] for name in ("volume", "environment", "mode")}
-        at = round(datetime.fromisoformat(each.time).timestamp() * 1000)
-        found.append(VolumeSnapshot(id=each.id, time=at, host=each.hostname[:255], **named))
+def _read_snapshots(printed: bytes, volume: str) -> Sequence[VolumeSnapshot]:
+    listed = [(each, read_tags(each.tags)) for each in read_listing(printed)]
+    found, torn = [], torn_groups(tags.get("group", "") for _, tags in listed)
+    for each, tags in listed:
+        if volume in ("", tags.get("volume")):
+            named: dict[str, Any] = {name: tags.get(name, "")[:2048] for name in ("volume", "environment", "mode")}
+            at, is_torn = round(each.time.timestamp() * 1000), tags.get("group") in torn
+            found.append(VolumeSnapshot(id=each.id, time=at, host=each.hostname[:255], is_torn=is_torn, **named))
     return newest_first(found)

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 from signal import SIGINT
 
@@ -45,6 +46,10 @@ class ResticError(Exception):
     def __init__(self, message: str, status: int | None = None) -> None:
         super().__init__(message)
         self.status = status
+
+
+class RepositoryLockedError(ResticError):
+    """Another process has a lock on the repository that excludes this command."""
 
 
 class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -97,19 +102,20 @@ class Restic:
         cwd: WorkFolder | None = None,
         on_line: Callable[[bytes], None] | None = None,
         most_bytes: int = MAX_OUTPUT,
+        waits_for_lock: bool = True,
     ) -> bytes:
         """Run restic with the arguments `words`, and return its output or stream it to `on_line`.
 
-        A locked repository is retried within `timeout` seconds. Raises ResticError on failure, on timeout, or if the
-        output exceeds `most_bytes`.
+        A locked repository is retried within `timeout` seconds, or raises RepositoryLockedError if `waits_for_lock` is
+        false. Raises ResticError on failure, on timeout, or if the output exceeds `most_bytes`.
         """
         with trio.move_on_after(timeout):
             while True:
                 output = ProgramOutput(on_line, most_bytes)
                 try:
                     return await self._run_once(words, stdin, cwd, output)
-                except ResticError as error:
-                    if "repository is already locked" not in str(error):
+                except RepositoryLockedError:
+                    if not waits_for_lock:
                         raise
                 await self._run_once(("unlock",), b"", None, ProgramOutput())  # Only the locks of dead processes.
                 await trio.sleep(LOCK_RETRY)
@@ -138,10 +144,9 @@ class Restic:
         if out.is_too_long:
             raise ResticError(f"restic's answer has more than {out.max_bytes} bytes")
         if process.returncode != 0:
-            raise ResticError(
-                f"restic: {_reason(out.stderr[-MAX_ERRORS:]) or f'exit status {process.returncode}'}",
-                process.returncode,
-            )
+            reason = _reason(out.stderr[-MAX_ERRORS:]) or f"exit status {process.returncode}"
+            kind = RepositoryLockedError if b"repository is already locked" in out.stderr else ResticError
+            raise kind(f"restic: {reason}", process.returncode)
         return bytes(out.stdout)
 
     def _variables(self, cwd: Path | None) -> dict[str, str]:
@@ -168,6 +173,23 @@ class Restic:
             words.append(f"-oUserKnownHostsFile={_in_memory(self.keys.known_hosts, files)}")
         words += [*(("-p", found["port"]) if found["port"] else ()), "-l", found["user"], found["host"], "-s", "sftp"]
         return "-o", f"sftp.command={' '.join(words)}"
+
+
+class ListedSnapshot(msgspec.Struct, frozen=True):
+    """One entry in the output of `restic snapshots --json`."""
+
+    id: str
+    time: datetime
+    hostname: str = ""
+    tags: tuple[str, ...] = ()
+
+
+def read_listing(printed: bytes) -> list[ListedSnapshot]:
+    """Parse the output of `restic snapshots --json`, which has the oldest first; raises ResticError."""
+    try:
+        return msgspec.json.decode(printed, type=list[ListedSnapshot] | None) or []
+    except msgspec.DecodeError as error:
+        raise ResticError(f"restic's list of snapshots cannot be read: {error}") from None
 
 
 def _in_memory(text: str, files: ExitStack) -> str:

@@ -3,6 +3,7 @@
 The tags alone say what a snapshot contains, so even another cluster can identify it.
 """
 
+from collections import Counter
 from collections.abc import Iterable
 from urllib.parse import quote, unquote
 
@@ -29,11 +30,23 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The uuid of the volume's environment."""
     mode: str
     """What the containers did during the backup: `live` (kept running), `paused` or `stopped`."""
+    is_torn: bool = False
+    """Whether snapshots of other volumes from the same instant are missing, as after a backup that failed half way."""
 
 
 def tag_of(name: str, value: str) -> str:
     """Return a `name=value` tag, percent-encoded because restic splits its options at commas."""
     return f"{name}={quote(value, safe='/:')}"
+
+
+def group_tag(name: str, size: int) -> str:
+    """Return the tag of the `size` snapshots that show the volumes of one backup at the same instant."""
+    return tag_of("group", f"{name}/{size}")
+
+
+def torn_groups(groups: Iterable[str]) -> set[str]:
+    """Return the groups that lack snapshots, given the value of the tag `group` of each snapshot in a repository."""
+    return {group for group, count in Counter(groups).items() if group and not group.endswith(f"/{count}")}
 
 
 def read_tags(tags: Iterable[str]) -> dict[str, str]:

@@ -1,11 +1,14 @@
 """A host backs up and restores with real restic; its containers are those of the engine in memory."""
 
 import fcntl
+import json
+import mmap
 import os
 import shutil
 import signal
 import sqlite3
 import subprocess
+import time
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
@@ -17,6 +20,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from node.capabilities.volumes.backups import copying
+from node.capabilities.volumes.backups.change_tracking import flush, mark_changed
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
@@ -41,6 +46,8 @@ class FolderFiles:
     root: Path
     external_id: str
     paused: list[str] = field(default_factory=list)
+    before_pause: Callable[[], object] = lambda: None
+    """What happens in the last instant before the container is paused."""
 
     def locate(self, name: str, *, create: bool = False) -> Path:
         (self.root / name / "_data").mkdir(parents=True, exist_ok=True)
@@ -50,6 +57,7 @@ class FolderFiles:
         return [MountingContainer(self.external_id, "db", True, bool(self.paused))]
 
     def pause(self, external_id: str) -> None:
+        self.before_pause()
         self.paused.append(external_id)
 
     def unpause(self, external_id: str) -> None:
@@ -132,6 +140,124 @@ async def test_a_restore_brings_the_rows_back_and_keeps_what_it_replaces(site: S
     assert (live.stat().st_mode & 0o7777, os.readlink(live / "link")) == (0o2750, "/etc/passwd")
     assert list(live.parent.iterdir()) == [live]
     assert await site.runs()
+
+
+async def test_a_paused_backup_has_all_volumes_as_they_were_at_the_pause_and_leaves_no_precopy(site: Site) -> None:
+    pauses = list[None]()
+
+    def write() -> None:
+        pauses.append(None)
+        for name in ("db", "log"):
+            (site.files.locate(name) / "file").write_text("at the pause")
+
+    for name in ("db", "log"):
+        (site.files.locate(name) / "file").write_text("in the precopy")
+    site.files.before_pause = write
+    async with site.daemon():
+        assert not (await site.does(mode="paused", volumes=(DB, replace(DB, title="log", name="log")))).has_failed
+    snapshots = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
+    assert (len(pauses), len(snapshots), all(each.get("parent") for each in snapshots)) == (1, 2, True)
+    for each in snapshots:
+        assert await site.restic.run("dump", each["id"], "/_data/file", timeout=60) == b"at the pause"
+
+    # Without the last snapshot, as when the host dies before it, the first one fits no other.
+    assert [each.is_torn for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync)] == [False]
+    await site.restic.run("forget", snapshots[-1]["id"], timeout=60)
+    assert [each.is_torn for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync)] == [True]
+
+
+async def test_a_write_through_mmap_that_leaves_the_times_of_its_file_is_backed_up(site: Site) -> None:
+    place = site.files.locate("db")
+    (place / "file").write_bytes(bytes(4))
+    with (place / "file").open("r+b") as file, mmap.mmap(file.fileno(), 4) as memory:
+        since = flush([place])
+        memory[:] = b"old."
+        await site.restic.run("backup", str(place), timeout=60)
+        memory[:] = b"new."
+        assert mark_changed(place, since, 60)
+        await site.restic.run("backup", str(place), timeout=60)
+        marked_at = (place / "file").stat().st_ctime_ns
+        memory[:] = b"next"
+        assert (place / "file").stat().st_ctime_ns > marked_at, "the next backup would skip this write"
+    assert await site.restic.run("dump", "latest", str(place / "file"), timeout=60) == b"new."
+
+
+def test_files_are_marked_in_a_read_only_mount_but_not_behind_a_link(tmp_path: Path) -> None:
+    (data := tmp_path / "home" / "data").mkdir(parents=True)
+    for file in (data / "file", tmp_path / "outside"):
+        file.touch()
+    (data / "link").symlink_to(tmp_path / "outside")
+    os.mkfifo(data / "fifo")
+    before = {file: file.stat() for file in (data / "file", tmp_path / "outside")}
+    subprocess.run(["mount", "--bind", "-o", "ro", data.parent, data.parent], check=True)
+    try:
+        time.sleep(0.02)  # The times of files advance with the kernel's tick.
+        assert mark_changed(data, 0, 60)
+        with pytest.raises(TimeoutError, match="use the mode live"):
+            mark_changed(data, 0, -1)
+    finally:
+        subprocess.run(["umount", data.parent], check=True)
+    assert [file.stat().st_ctime_ns > old.st_ctime_ns for file, old in before.items()] == [True, False]
+    assert all(file.stat().st_mtime_ns == old.st_mtime_ns for file, old in before.items())
+
+
+async def test_containers_go_on_if_the_repository_falls_silent(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fall_silent() -> None:
+        (key,) = Path(site.restic.location, "keys").iterdir()
+        key.unlink()
+        os.mkfifo(key)
+
+    monkeypatch.setattr(copying, "STALL_TIMEOUT", 2.0)
+    site.files.before_pause = fall_silent
+    async with site.daemon():
+        ended = await site.does(mode="paused")
+        assert (ended.has_failed, "no progress for 2 s" in ended.message) == (True, True)
+        assert await site.runs()
+
+
+class ExclusiveLock:
+    """A restic process that has locked the repository, and waits for a new password that never comes."""
+
+    def __init__(self, site: Site) -> None:
+        os.mkfifo(fifo := site.files.root / "password")
+        words = ["restic", "--no-cache", "-r", site.restic.location, "key", "passwd", "--new-password-file", str(fifo)]
+        self._process = subprocess.Popen(words, env={**os.environ, "RESTIC_PASSWORD": PASSWORD})
+        self._writer = fifo.open("wb")  # This returns when restic reads the file, which it does under its lock.
+
+    def release(self) -> None:
+        self._process.send_signal(signal.SIGINT)
+        self._process.wait()
+        self._writer.close()
+
+
+async def test_a_restore_waits_neither_for_a_lock_nor_for_a_backup_that_does(site: Site) -> None:
+    site.rows(more=100)
+    async with site.daemon():
+        await site.does()
+        (snapshot,) = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+        lock = await trio.to_thread.run_sync(ExclusiveLock, site)
+        try:
+            backup = site.replica.apply(task(uuid="blocked")).id
+            await until(lambda: site.replica.state.volume_tasks[backup].started is not None)
+            assert not (await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot.id),))).has_failed
+        finally:
+            lock.release()
+        assert "a restore had to go first" in (await site.ends(backup)).message
+
+
+@pytest.mark.tier(4)
+async def test_containers_do_not_stay_paused_while_another_host_has_the_lock(site: Site) -> None:
+    locks = list[ExclusiveLock]()
+    site.files.before_pause = lambda: locks or locks.append(ExclusiveLock(site))  # type: ignore[func-returns-value]
+    async with site.daemon():
+        backup = site.replica.apply(task(mode="paused")).id
+        await until(lambda: bool(site.files.paused))
+        try:
+            await until(lambda: not site.files.paused)
+            assert site.replica.state.volume_tasks[backup].finished is None
+        finally:
+            locks[0].release()
+        assert not (await site.ends(backup)).has_failed
 
 
 async def test_a_damaged_snapshot_leaves_the_old_data_in_use(site: Site) -> None:
