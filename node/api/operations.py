@@ -65,6 +65,8 @@ class NodeOperations:
     stop: trio.Event
     """Set after leaving, to shut the daemon down."""
     join_gossip: Callable[[], None] = lambda: None
+    is_fenced: Callable[[], bool] = lambda: False
+    """Returns whether this host has stopped its containers because the cluster has replaced it."""
     wants_to_leave: bool = False
     """Whether this host's removal is intended, and so is no error to log."""
     has_left: bool = False
@@ -127,7 +129,7 @@ class NodeOperations:
         """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends.
 
         With `force`, leave even as the last host, if the others lose their majority, or if the cluster is unavailable.
-        `lose_data` accepts the loss of data that only this host has.
+        `lose_data` accepts the loss of data that only this host has; the cluster has done that for a fenced host.
         """
         consensus, me = self.consensus, self.identity.current.node
         host = host_of_node(consensus.state, me)
@@ -138,6 +140,7 @@ class NodeOperations:
             )
         removal = None
         if host is not None:
+            lose_data |= self.is_fenced()
             removal = host_removal(consensus.state, host, lose_data=lose_data, who=f"root on {host.name}")
         if host is not None and removal is not None and others:
             try:

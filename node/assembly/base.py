@@ -14,6 +14,7 @@ from node.capabilities.keys.shared_keys import SharedKeys
 from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
+from node.membership.fence import Fence
 from node.membership.local_identity import LocalIdentity
 from node.membership.probes import ProbeService
 from node.model import Host, host_of_node
@@ -23,7 +24,7 @@ from node.peers.gossip import Gossip
 from node.peers.invalid_input import InvalidInputLog
 from node.peers.link import LinkHooks, Streamer
 from node.plan.host.problems import ProblemNotice
-from node.plan.host.recovery import explain_given_up, given_up_alarms
+from node.plan.host.recovery import explain_given_up, explain_removed, given_up_alarms
 from node.plan.host.waking import Topic
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
@@ -66,6 +67,7 @@ class BaseParts:
         self.gossip = self._make_gossip(identity)
         self.link = adapters.make_link(self.credentials, self._link_hooks(), self.invalid_inputs)
         self.consensus: Consensus = self._make_consensus(identity)
+        self.fence = Fence(self.consensus, folder.fence_file, adapters.offload, self.waker("own containers"))
 
     def _make_gossip(self, identity: Identity) -> Gossip:
         adapters, notice = self.adapters, ProblemNotice()
@@ -99,6 +101,8 @@ class BaseParts:
             feature_level=lambda: self.consensus.state.feature_level if self.consensus.has_state else 1,
             is_leaving=self.later.is_leaving,
             why_given_up=self._why_given_up,
+            why_removed=lambda node: explain_removed(self.consensus.state, node) if self.consensus.has_state else None,
+            on_refused=lambda why: self.fence.note_refusal(why),
             is_large=lambda: self.consensus.is_large,
         )
 

@@ -103,6 +103,7 @@ class HostParts:
             seal_private=base.seal_private,
             host_search=lambda: adapters.resolvers.current().search,
             is_refused=lambda: bool(base.link.refused_by),
+            is_fenced=lambda: base.fence.is_fenced,
             balancers=self.balancers,
             quiescer=self.quiescer,
             signing_key=base.keys.lasting,

@@ -9,7 +9,7 @@ A hold is a record in the state that keeps containers stopped while their volume
 
 import dataclasses
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -26,7 +26,16 @@ from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import Host, RefusedError, State, host_of_node
 from node.parts import Part
-from node.plan.host.agent import host_steps, pick_own, plan_ended, running_ids, split_report, without_holds
+from node.plan.host.agent import (
+    HostPlan,
+    host_steps,
+    pick_own,
+    plan_ended,
+    plan_fenced,
+    running_ids,
+    split_report,
+    without_holds,
+)
 from node.plan.host.agent_steps import (
     STOP_TIMEOUT,
     AgentMemory,
@@ -109,16 +118,19 @@ class Agent:
         seal_private: bytes = b"",
         host_search: Callable[[], tuple[str, ...]] = tuple,
         is_refused: Callable[[], bool] = lambda: False,
+        is_fenced: Callable[[], bool] = lambda: False,
         balancers: Balancers | None = None,
         signing_key: Callable[[], bytes] = bytes,
         on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
         quiescer: Quiescer | None = None,
         fetch: Fetch | None = None,
     ) -> None:
-        """`seal_private` opens registry passwords and secrets; `host_search` returns this host's search
-        domains; `is_refused` tells whether another host says that this one is no member; `signing_key` makes
-        the API keys of containers; `on_list` gets each list of the engine's containers; `quiescer` knows
-        the containers that a backup or a restore needs as they are."""
+        """`seal_private` opens registry passwords and secrets, and `signing_key` makes the API keys of containers.
+
+        `host_search` returns this host's search domains. `is_refused` tells whether another host says that this one is
+        no member, and `is_fenced` whether that is certain, so that all containers must stop. `on_list` gets each list
+        of the engine's containers. `quiescer` knows the containers that a backup or a restore needs as they are.
+        """
         self._me = me
         self._consensus = consensus
         self._engine = engine
@@ -127,6 +139,7 @@ class Agent:
         self._seal_private = seal_private
         self._host_search = host_search
         self._is_refused = is_refused
+        self._is_fenced = is_fenced
         self._balancers = balancers
         self._signing_key = signing_key
         self._on_list = on_list
@@ -261,6 +274,8 @@ class Agent:
 
     async def _reconcile(self, nursery: trio.Nursery) -> float:
         """Run one round; return how long to wait for the next if nothing happens."""
+        if self._is_fenced():
+            return await self._stop_all(nursery)
         host = host_of_node(self._consensus.state, self._me)
         if host is None:
             return MAX_ROUND_INTERVAL
@@ -304,13 +319,21 @@ class Agent:
             self._memory = note_reported(self._memory, plan.observations)
             nursery.start_soon(self._report, plan.observations)
         held = self._quiescer.held() if self._quiescer and plan.actions else ()
-        for action in () if self._is_leaving else (each for each in plan.actions if each.key not in held):
+        self._begin(nursery, (each for each in plan.actions if each.key not in held))
+        return _seconds_until_next_round(plan, now) if has_caught_up else CATCH_UP_POLL
+
+    async def _stop_all(self, nursery: trio.Nursery) -> float:
+        """Run one round of a fenced host; return how long to wait for the next."""
+        memory, containers, now = self._memory, await self._list(), self._now_ms()
+        plan = plan_fenced(self._consensus.state, containers, memory, now)
+        self._begin(nursery, plan.actions)
+        return _seconds_until_next_round(plan, now)
+
+    def _begin(self, nursery: trio.Nursery, actions: Iterable[AnyAction]) -> None:
+        for action in () if self._is_leaving else actions:
             log.info("%s: %s", type(action).__name__.lower(), action.why)
             self._memory = note_begun(self._memory, action)
             nursery.start_soon(self._act, action)
-        if not has_caught_up:
-            return CATCH_UP_POLL
-        return MAX_ROUND_INTERVAL if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
 
     def _quiesced(self) -> dict[str, Quiescence]:
         return self._quiescer.quiesced() if self._quiescer else {}
@@ -398,6 +421,10 @@ class Agent:
                 self._memory = note_report_lost(self._memory)
                 await trio.sleep(1.0)
                 self.wakeup.set()
+
+
+def _seconds_until_next_round(plan: HostPlan, now: int) -> float:
+    return MAX_ROUND_INTERVAL if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
 
 
 async def execute_action(

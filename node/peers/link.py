@@ -63,7 +63,7 @@ UNKNOWN_ASKER = "this node does not know the asker as a host of the cluster"
 """Error reply to a request from a node that has a valid certificate but is not a host in this node's state."""
 WRONG_ENVIRONMENT = b"its certificate is for another environment than this host is in: have it leave, and join again"
 REFUSAL = b"it is no host of the cluster any more; `node leave --force` takes away what is left of it there"
-"""Error sent to a removed node before its connection is closed."""
+"""Error sent to a node that is no member, and not known to be removed, before its connection is closed."""
 
 KINDS = frozenset(Kind)
 
@@ -105,6 +105,10 @@ class LinkHooks:
     """Whether this node leaves on request: then refusals by peers are not logged as errors."""
     why_given_up: Callable[[NodeId], str | None] = lambda node: None
     """Returns the refusal message for a node that `node recover` has expelled, or None for any other node."""
+    why_removed: Callable[[NodeId], str | None] = lambda node: None
+    """Returns the refusal message for a node whose host is known to be removed, or None for any other node."""
+    on_refused: Callable[[str], None] = lambda why: None
+    """Called with a peer's reason each time that it refuses a connection, unless this node is leaving."""
     is_large: Callable[[], bool] = lambda: False
     """Whether the cluster has too many hosts to keep a connection to each."""
 
@@ -381,17 +385,25 @@ class Link:
         if frame.kind != Kind.FAILED or frame.number != 0:
             self.refused_by.discard(peer.node)  # It had not heard of us yet, and has now.
             self.refusals.pop(peer.node, None)
-        elif (why := frame.payload[:200].decode("utf-8", "replace")) != self.refusals.get(peer.node):
-            self.refused_by.add(peer.node)
-            self.refusals[peer.node] = why
-            if self._hooks.is_leaving():
-                log.info("node %s closed the connection: this node is leaving", peer.node[:8])
-            else:
-                log.error("node %s refuses us: %s", peer.node[:8], why)
+        else:
+            self._note_refusal(peer.node, frame.payload[:200].decode("utf-8", "replace"))
         waiting = peer.waiting.get(frame.number)
         if waiting and not waiting[1]:
             waiting[1].append(frame)
             waiting[0].set()
+
+    def _note_refusal(self, node: NodeId, why: str) -> None:
+        is_new, self.refusals[node] = why != self.refusals.get(node), why
+        self.refused_by.add(node)
+        if self._hooks.is_leaving():
+            log.log(
+                logging.INFO if is_new else logging.DEBUG,
+                "node %s closed the connection: this node is leaving",
+                node[:8],
+            )
+        else:
+            log.log(logging.ERROR if is_new else logging.DEBUG, "node %s refuses us: %s", node[:8], why)
+            self._hooks.on_refused(why)
 
     async def _serve(self, tcp: trio.SocketStream) -> None:
         """Serve one incoming connection; its errors affect no other connection."""
@@ -466,7 +478,7 @@ class Link:
         if (why := self._hooks.why_given_up(node)) is not None:
             return why.encode()
         if not self._hooks.may_speak(node):
-            return REFUSAL
+            return why.encode() if (why := self._hooks.why_removed(node)) else REFUSAL
         return None if self._hooks.environment_of(node) in (None, caller.environment_id) else WRONG_ENVIRONMENT
 
     async def _serve_stranger(self, caller: PeerCaller, channel: Channel) -> None:

@@ -120,6 +120,11 @@ class DataFolder:
         return self.path / "starts"
 
     @property
+    def fence_file(self) -> Path:
+        """Exists once this host has learned that the cluster has replaced it; see node.membership.fence."""
+        return self.path / "fenced"
+
+    @property
     def rotation_file(self) -> Path:
         """The file with the latest rotation of the gossip keys, encrypted. Gossip needs it before the log is read."""
         return self.path / "key-rotation"

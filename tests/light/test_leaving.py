@@ -53,6 +53,8 @@ def test_host_that_was_removed_while_it_was_down_is_told_what_to_do(light: Light
         return any("`node leave --force`" in alarm for alarm in (last.cluster() or {}).get("alarms", ()))
 
     eventually(is_told, "it says that it was removed")
+    eventually(lambda: (last.cluster() or {}).get("fenced"), "it is fenced")
+    assert not first.cluster()["fenced"]
 
 
 def test_last_host_that_leaves_by_force_takes_its_folders_along(light: LightCluster) -> None:

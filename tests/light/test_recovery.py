@@ -62,6 +62,7 @@ def test_one_of_three_voters_goes_on_and_the_old_majority_is_refused(light: Ligh
     assert names(left, "hosts") == {left.name, learner.name}
     for node in lost:
         eventually(lambda node=node: f"{node.name} was given up" in alarms(node), "it is told")  # type: ignore[misc]
+    assert [node.cluster()["fenced"] for node in (*lost, left, learner)] == [True, True, False, False]
     assert "rotate ca" in on(left, "status").out
     assert "node leave --force" in alarms(lost[0])
     light.kill(lost[1])

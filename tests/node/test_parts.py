@@ -67,6 +67,7 @@ from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.membership.api_certificate import FileCertificateSource
 from node.membership.conversation import OtherCaError
+from node.membership.fence import Fence
 from node.membership.probes import ProbeService
 from node.membership.readmission import Rejoiner
 from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
@@ -75,6 +76,7 @@ from node.network.overlay.reconciler import OverlayLoop
 from node.peers.datagrams import UdpDatagrams
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.peers.streams import Streams
+from node.plan.host.recovery import GIVEN_UP
 from node.plan.leader.quotas.usage import ROWS_PER_STEP
 from node.ports import DiskSpace, EngineError, EngineVolume
 from node.runtime.supervisor import Supervisor
@@ -523,6 +525,16 @@ async def audit_log_is_written(folder: Path) -> None:
         await until(lambda: len(rows(replica)) == 1)
 
 
+async def fence_is_saved(folder: Path) -> None:
+    fault = Fault()
+    async with leading_alone() as consensus:
+        fence = Fence(consensus, folder / "fenced", fault.before(run_here), lambda: None)
+        async with supervised("fence", fence.run):
+            fault.is_armed = True
+            fence.note_refusal(f"h1 {GIVEN_UP}")
+            await until((folder / "fenced").exists)
+
+
 async def environment_is_given_its_key(folder: Path) -> None:
     fault = Fault()
     async with leading_alone() as consensus:
@@ -861,6 +873,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "orchestrator": orchestrator_is_kept,
     "alerts": alert_is_sent,
+    "fence": fence_is_saved,
     "catalogs": catalog_is_refreshed,
     "confirmations": account_is_confirmed,
     "machines": machine_is_created,

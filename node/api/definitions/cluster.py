@@ -95,6 +95,7 @@ def _values(call: Call, row: Cluster) -> Values:
         "commitIndex": view.commit_index,
         "created": row.created,
         "featureLevel": call.state.feature_level,
+        "fenced": call.node.operations.is_fenced(),
         "isolatedSince": isolated_since(call),
         "keyRotation": key_rotation_values(call),
         "kind": "cluster",
@@ -167,6 +168,9 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     ),
     "created": define("date", NULLABLE),
     "featureLevel": define("int", description="the feature level that all hosts support"),
+    "fenced": define(
+        "boolean", description="whether the answering node has stopped its containers because it was replaced"
+    ),
     "id": define("string"),
     "isolatedSince": define(
         "date", NULLABLE, description="since when the answering node reaches too few voters for a leader"

@@ -86,7 +86,7 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
         raise CliError(f"{name} does not leave", why, "`node leave --force` if you want that")
     host_path = f"/v1/hosts/{own.get('hostId')}"
     hands_over = bool(own.get("hostId")) and not force and can_hand_over(session, host_path)
-    if own.get("hostId"):
+    if own.get("hostId") and not cluster.get("fenced"):
         check_data_loss(session, host_path, name, lose_data=lose_data, hands_over=hands_over)
     session.confirm(f"Remove {name} from cluster {cluster['uuid'][:12]}, with all its containers?", yes=yes)
     if hands_over:

@@ -221,7 +221,8 @@ def _confirm_plan(session: ApiSession, lines: Sequence[str], body: Json, *, dry_
 def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bool, yes: bool) -> None:
     """HOST is dead for good: restore its data on another host from the last backups, and remove it.
 
-    Its services then start there.  What they wrote after these backups is lost.  Should HOST come back, it is refused.
+    Its services then start there.  What they wrote after these backups is lost.  Should HOST come back, it is refused,
+    and stops its containers.
     """
     repository, dead, target = find_repository(session), session.find("host", host), session.find("host", to)
     known, listed = _list_volumes(session, repository), snapshots_in(session, repository)
@@ -241,6 +242,10 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
+    lines += [
+        f"If {dead.names[0]} may only be cut off, turn it off first: until it reaches the cluster again, it serves "
+        "its old data to clients that still reach it"
+    ]
     body = {"operation": "restore", "hostId": target.id, "deadHostId": dead.id, "loseData": lose_data}
     body |= {"volumes": list(chosen), "snapshots": chosen}
     if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):

@@ -187,10 +187,7 @@ def host_steps(
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(stop_delays.delay(step, row, now)))
-            warning = _problem_of(there, problems or {}) or _warning(state, row, host, attempt)
-            seen = _deleted_job(state, row, there) or observe(row, there, attempt, warning)
-            seen = _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
-            seen = _with_quiesce_reason(seen, quiesced or {})
+            seen = _with_quiesce_reason(_status_of(state, host, row, there, attempt, problems or {}), quiesced or {})
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
@@ -200,6 +197,28 @@ def host_steps(
         actions.take(_stop_or_remove(stray.external_id, stray, "the cluster does not know it"))
         yield
     return _unless_paused(state, actions.plan(observations, failures, _at_rest(host, running)))
+
+
+def _status_of(
+    state: State,
+    host: Host,
+    row: Container,
+    there: EngineContainer | None,
+    attempt: Attempt,
+    problems: Mapping[str, str],
+) -> ContainerStatus:
+    warning = _problem_of(there, problems) or _warning(state, row, host, attempt)
+    seen = _deleted_job(state, row, there) or observe(row, there, attempt, warning)
+    return _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
+
+
+def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemory, now: int) -> HostPlan:
+    """Return the plan of a host that the cluster has replaced: it stops all its containers, and removes none."""
+    actions = _Actions(memory, now, may_run=False)
+    for one in pick_own(state, have):
+        if one.status == "running":
+            actions.take(_stop_or_remove(one.external_id, one, f"{one.given_name} is on a fenced host"))
+    return actions.plan((), (), frozenset())
 
 
 def _unless_paused(state: State, plan: HostPlan) -> HostPlan:

@@ -6,6 +6,7 @@ new Raft group. So two concurrent recoveries meet on one host. Pure; node.member
 Each recovery starts a new *generation* of the Raft group, and *gives up* (expels) the voters that did not answer.
 """
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Annotated
 
@@ -177,6 +178,8 @@ def _truncated(texts: Collection[str]) -> tuple[str, ...]:
 
 GIVEN_UP = "was given up by `node recover`"
 """The phrase by which an expelled host recognises the refusal from `explain_given_up`."""
+REMOVED = "was removed from the cluster"
+"""The same for `explain_removed`.  Hosts of different releases compare both phrases, so they must never change."""
 
 
 def explain_given_up(state: State, node: NodeId) -> str | None:
@@ -184,7 +187,28 @@ def explain_given_up(state: State, node: NodeId) -> str | None:
     record = state.cluster.recovery
     if record is None or node not in record.given_up:
         return None
-    return f"{record.given_up[node]} {GIVEN_UP}, and the cluster goes on without it"
+    return f"{record.given_up[node]} {GIVEN_UP}, and the cluster goes on without it (generation {record.generation})"
+
+
+def explain_removed(state: State, node: NodeId) -> str | None:
+    """Return what a node is told if its host was removed from the cluster; None for all others."""
+    return f"this host {REMOVED} (generation {generation_of(state)})" if node in state.removed_nodes else None
+
+
+def generation_of(state: State) -> int:
+    """Return the generation of the Raft group that a state belongs to; 0 before the first recovery."""
+    return 0 if state.cluster.recovery is None else state.cluster.recovery.generation
+
+
+def is_fencing_refusal(why: str, generation: int, *, has_leader: bool) -> bool:
+    """Return whether a peer's reason for refusing this host proves that the cluster goes on without it.
+
+    A peer that merely does not know this host proves nothing: it may lag behind. Nor does one from a generation before
+    this host's `generation`. A host with a leader ignores the news of its removal until it has lost that leader.
+    """
+    named = re.search(r"\(generation ([0-9]{1,19})\)$", why)  # Release 0.4 names none.
+    is_outdated = named is not None and int(named[1]) < generation
+    return not is_outdated and (GIVEN_UP in why or (REMOVED in why and not has_leader))
 
 
 def given_up_alarms(refusals: Mapping[NodeId, str]) -> tuple[str, ...]:

@@ -74,6 +74,9 @@ class QuietOperations:
     async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
         return []
 
+    def is_fenced(self) -> bool:
+        return False
+
     async def contact(self, addresses: Sequence[str]) -> None:
         """There are no other hosts."""
 

@@ -299,6 +299,9 @@ class FakeOperations:
     async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
         return [{"check": "clock", "ok": True}]
 
+    def is_fenced(self) -> bool:
+        return False
+
     async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
         """Refuse, as a node with a leader does."""
         raise RefusedError("Conflict", "the cluster works")

@@ -158,6 +158,9 @@ class Chores:
         """Note whom leadership was to go to."""
         self.transferred.append(host_id)
 
+    def is_fenced(self) -> bool:
+        return False
+
     async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
         """Refuse, as a node with a leader does."""
         raise RefusedError("Conflict", "the cluster works")

@@ -17,6 +17,7 @@ from tests.node.plan.leader.services.test_lifecycle import planned
 
 class Returning(Replica):
     is_current = False
+    has_state = True
 
 
 @pytest.mark.parametrize(

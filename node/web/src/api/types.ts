@@ -345,6 +345,7 @@ export interface Cluster extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly featureLevel: number;
+  readonly fenced: boolean;
   readonly isolatedSince: string | null;
   readonly isolatedSinceTS: number | null;
   readonly keyRotation: KeyRotation | null;

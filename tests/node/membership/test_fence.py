@@ -1,0 +1,75 @@
+"""Only the news of a committed removal or recovery fences a host, which then stops its containers for good."""
+
+from pathlib import Path
+from typing import cast
+
+import pytest
+import trio
+from msgspec.structs import replace
+from trio.testing import MockClock
+
+from node.commands import RemoveHost
+from node.consensus.driver import Consensus
+from node.engine.memory import MemoryEngine
+from node.host.agent import MAX_ROUND_INTERVAL, Agent
+from node.membership.fence import Fence
+from node.model.cluster import ClusterRecovery
+from node.peers.link import REFUSAL, WRONG_ENVIRONMENT
+from node.plan.host.recovery import explain_given_up, explain_removed
+from tests.fakes.consensus import run_here
+from tests.fakes.states import done, found, grown, node_id, resolved, with_service, with_stack
+from tests.node.host.test_agent_return import Returning
+from tests.node.plan.leader.services.test_lifecycle import planned
+
+RECOVERY = ClusterRecovery(generation=100, founder=node_id(2), given_up={node_id(1): "h1"})
+GIVEN_UP = str(explain_given_up(replace(found(), cluster=replace(found().cluster, recovery=RECOVERY)), node_id(1)))
+REMOVED = str(explain_removed(done(grown(2), RemoveHost(id=1)), node_id(1)))
+
+
+def host(*, has_leader: bool) -> Returning:
+    replica = Returning(resolved(planned(with_service(with_stack(grown(1)), scale=1))))
+    replica.is_current, replica.leaderless_since = has_leader, None if has_leader else 1
+    return replica
+
+
+@pytest.mark.parametrize(
+    ("why", "has_leader", "is_fenced"),
+    [
+        (REMOVED, False, True),
+        (REMOVED, True, False),
+        (GIVEN_UP, False, True),
+        (GIVEN_UP, True, True),
+        (REFUSAL.decode(), False, False),
+        (WRONG_ENVIRONMENT.decode(), False, False),
+    ],
+)
+def test_refusal_fences_only_if_it_is_proof(tmp_path: Path, why: str, has_leader: bool, is_fenced: bool) -> None:
+    fence = Fence(cast(Consensus, host(has_leader=has_leader)), tmp_path / "fenced", run_here, lambda: None)
+    fence.note_refusal(why)
+    assert (fence.is_fenced, bool(fence.alarms())) == (is_fenced, is_fenced)
+
+
+async def test_fenced_host_stops_its_containers_until_a_restored_cluster_takes_it_back(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    replica = host(has_leader=True)
+    consensus, engine = cast(Consensus, replica), MemoryEngine(replica.now_ms)
+
+    async def statuses_after_a_daemon(refusal: str = "") -> list[str]:
+        fence = Fence(consensus, tmp_path / "fenced", run_here, lambda: agent.wakeup.set())
+        agent = Agent(node_id(1), consensus, engine, now_ms=replica.now_ms, is_fenced=lambda: fence.is_fenced)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(fence.run)
+            await nursery.start(agent.run)
+            await trio.sleep(2 * MAX_ROUND_INTERVAL + 1)
+            fence.note_refusal(refusal)
+            await trio.sleep(2)
+            nursery.cancel_scope.cancel()
+        return [each.status for each in await engine.list_containers()]
+
+    assert await statuses_after_a_daemon() == ["running"]
+    assert await statuses_after_a_daemon(GIVEN_UP) == ["exited"]
+    assert await statuses_after_a_daemon() == ["exited"]
+    restored = ClusterRecovery(generation=RECOVERY.generation + 1, founder=node_id(3))
+    replica.restore(replace(replica.state, cluster=replace(replica.state.cluster, recovery=restored)))
+    assert await statuses_after_a_daemon(GIVEN_UP) == ["running"], "a peer that has yet to follow says so once more"
