@@ -1,0 +1,151 @@
+"""A real PostgreSQL keeps its rows through a scale, a slow first start, a backup under load and a rescue."""
+
+import json
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import pytest
+
+from scripts.demolib.cluster import Cluster, eventually
+from tests.labs import own_lab
+
+pytestmark = pytest.mark.tier(4)
+
+HOSTS = ("h1", "h2", "h3")
+COMPOSE_FILE = """
+services:
+  db:
+    image: postgres:17-alpine
+    restart: unless-stopped
+    environment: {POSTGRES_HOST_AUTH_METHOD: trust, PGUSER: postgres}
+    volumes: [data:/var/lib/postgresql/data, ./import.sh:/docker-entrypoint-initdb.d/import.sh:ro]
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 2s, retries: 2, start_period: %s}
+volumes: {data: {}}
+"""
+SLOW_IMPORT = """
+psql -c "CREATE TABLE rows (n int)"
+for n in $(seq 20); do sleep 1; psql -c "INSERT INTO rows VALUES ($n)"; done
+"""
+BALANCES = """SELECT count(DISTINCT total) FROM (
+    SELECT sum(abalance) AS total FROM pgbench_accounts UNION ALL SELECT sum(tbalance) FROM pgbench_tellers
+    UNION ALL SELECT sum(bbalance) FROM pgbench_branches UNION ALL SELECT sum(delta) FROM pgbench_history) AS sums"""
+
+
+@dataclass
+class Database:
+    """A stack with one service, `db`."""
+
+    cluster: Cluster
+    stack: str
+
+    def deploy(self, *, first_start: str = "true", start_period: str = "2m") -> "subprocess.CompletedProcess[str]":
+        folder, lab = f"/run/{self.stack}", self.cluster.lab
+        lab.exec("h1", ["mkdir", folder])
+        lab.exec("h1", ["tee", f"{folder}/compose.yaml"], input=COMPOSE_FILE % start_period)
+        lab.exec("h1", ["tee", f"{folder}/import.sh"], input=first_start)
+        return lab.exec("h1", ["sh", "-c", f"cd {folder}; node compose up -d"], check=False, timeout=200)
+
+    @property
+    def name(self) -> str:
+        return f"{self.stack}_db_1"
+
+    def home(self) -> str:
+        return self.cluster.host_of(self.cluster.find(self.name))
+
+    def sql(self, host: str, statement: str) -> str:
+        """Return the result of a statement on the server of one host; empty if that does not answer."""
+        return self.cluster.inside(
+            host, self.name, "psql", "-h127.0.0.1", "-Atc", statement, check=False
+        ).stdout.strip()
+
+    def wait_ready(self, host: str) -> None:
+        eventually(lambda: self.sql(host, "SELECT 1") == "1", f"the database on {host} answers", timeout=120)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    """Three hosts with a backup repository. h1 runs no containers, so that it is always there to ask."""
+    with own_lab("database", len(HOSTS)) as lab:
+        lab.load("postgres", "h2", "h3")
+        cluster = Cluster(lab)
+        cluster.start("h1")
+        token = cluster.node("h1", "token", "create", "-q").strip()
+        for host in HOSTS[1:]:
+            cluster.join(host, "h1", token)
+        eventually(lambda: len(cluster.cluster("h1")["voters"]) == len(HOSTS), "all hosts vote")
+        cluster.node("h1", "host", "deactivate", "h1")
+        cluster.node("h1", "volume", "repository", "set", str(lab.layout.folder / "backups"))
+        yield cluster
+
+
+@pytest.fixture
+def database(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Database]:
+    made = Database(cluster, request.node.name.split("_")[1])
+    yield made
+    cluster.node("h1", "stack", "rm", made.stack, "--yes", check=False)
+
+
+def test_scale_starts_no_second_server_on_the_volume(cluster: Cluster, database: Database) -> None:
+    database.deploy().check_returncode()
+    scaled = cluster.lab.exec("h1", ["node", "service", "scale", "scale/db=2"], check=False, timeout=200)
+    assert [name for name in cluster.docker_names(database.home()) if "scale_db" in name] == ["r-scale_db_1"]
+    assert (scaled.returncode, "would write to scale_data" in scaled.stderr) == (1, True)
+
+
+def test_import_that_outlasts_the_health_check_is_not_cut_short(database: Database) -> None:
+    database.deploy(first_start=SLOW_IMPORT, start_period="0s")
+    database.wait_ready(home := database.home())
+    assert database.sql(home, "SELECT count(*) FROM rows") == "20"
+
+
+def test_backup_under_load_disturbs_nothing_and_restores_to_a_sound_database(
+    cluster: Cluster, database: Database
+) -> None:
+    database.deploy().check_returncode()
+    home, started = database.home(), cluster.find(database.name)["startedAt"]
+    cluster.inside(home, database.name, "pgbench", "-i", "-s", "10", timeout=200)
+    load = "(while sleep 1; do psql -c CHECKPOINT; done & exec pgbench -n -c 2 -T 600) >/tmp/load 2>&1 &"
+    cluster.inside(home, database.name, "sh", "-c", load)
+    eventually(lambda: database.sql(home, "SELECT count(*) > 0 FROM pgbench_history") == "t", "pgbench writes")
+    for _ in range(3):
+        cluster.node("h1", "volume", "backup", "backup/db", timeout=300)
+    snapshots = [each["id"] for each in json.loads(cluster.node("h1", "volume", "snapshots", "backup_data", "--json"))]
+    time.sleep(6)  # A check that took the pause for a failure would restart the container by now.
+    assert cluster.find(database.name)["startedAt"] == started
+    assert "abort" not in cluster.inside(home, database.name, "cat", "/tmp/load").stdout
+
+    assert len(snapshots) == 3
+    for snapshot in snapshots:
+        cluster.node("h1", "volume", "restore", "backup_data", "--snapshot", snapshot, "--yes", timeout=300)
+        database.wait_ready(home)
+        assert database.sql(home, BALANCES) == "1"
+        cluster.inside(home, database.name, "pg_amcheck", "--install-missing", "--heapallindexed", timeout=200)
+    history = cluster.node("h1", "history", "backup/db")
+    assert ("for a backup" in history, "for a restore" in history, "exited" in history) == (True, True, False)
+
+
+def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, database: Database) -> None:
+    database.deploy().check_returncode()
+    lab, old = cluster.lab, database.home()
+    new = "h2" if old == "h3" else "h3"
+    database.sql(old, "CREATE TABLE rows AS SELECT 1")
+    cluster.node("h1", "volume", "backup", "rescue/db", timeout=300)
+    lab.cut(old)
+    rescue = ("volume", "rescue", old, "--to", new, "--lose-data", "--yes")  # Earlier tests have left volumes.
+    eventually(lambda: cluster.node("h1", *rescue, timeout=300), "the host is down, and is rescued", step=2)
+    database.wait_ready(new)
+    assert database.sql(new, "SELECT count(*) FROM rows") == "1"
+
+    lab.heal()
+    eventually(lambda: not cluster.docker_names(old), "the old host stops its containers")
+    lab.cut(old)
+    lab.kill(old)
+    lab.start(old)
+    lab.detach(old, ["node", "start"])
+    eventually(lambda: "FENCED" in cluster.node(old, "status", check=False), "it knows that after a reboot")
+    time.sleep(20)  # A host without a leader starts its containers after 15 s.
+    assert not cluster.docker_names(old)
+    cluster.node(old, "leave", "--force", "--yes")
+    assert "rescue_data" in lab.exec(old, ["docker", "volume", "ls", "-q"]).stdout
