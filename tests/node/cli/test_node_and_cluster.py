@@ -90,6 +90,7 @@ def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, serve
     assert "reconnecting" in typed("host", "ls").out
     assert "Docker on h2 does not answer; the last known state is running" in typed("container", "ls").out
     assert re.search(r"h2: Docker does not run\n.*\n(.*\n)?   try: start it there", typed("status").out)
+    served.replica.settles = False  # A late audit entry would have the host report that the container runs.
     ended = ContainerStatus(status="exited", message="failed to update store")
     served.replica.apply(ReportContainers(node=node_id(2), observations=(Observation(container_id=1, seen=ended),)))
     assert "h2: Docker does not run" in typed("container", "ls").out
