@@ -39,7 +39,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 AUTO = "auto"
 """The --advertise value that makes a joining host advertise its source address as the cluster observes it."""
 PORT = click.IntRange(1, 65535)
-FOLDER = click.Path(path_type=Path, readable=False)
+UNCHECKED_PATH = click.Path(path_type=Path, readable=False)
 """A path type without click's readability check: our own check reports unreadable files, with advice."""
 MAX_WELCOME_BYTES = 60_000
 """Size limit of the welcome message; below the capacity of a pipe, so that writing does not block."""
@@ -70,7 +70,7 @@ class DaemonSettings:
 
     @property
     def wants_unit(self) -> bool:
-        """Whether the daemon is to run as a systemd service, which takes --detach, systemd and the Docker engine."""
+        """Whether the daemon is to run as a systemd service: with --detach and Docker, on a host that has systemd."""
         return self.detach and self.has_overlay and SYSTEMD.is_dir()
 
 
@@ -116,15 +116,15 @@ def host_options() -> Callable[[F], F]:
         ),
         click.option(
             "--api-cert",
-            type=FOLDER,
+            type=UNCHECKED_PATH,
             metavar="FILE|none",
             help="Your own certificate for the API, with its chain; none: use the cluster's again.",
         ),
-        click.option("--api-key-file", type=FOLDER, metavar="FILE", help="The key of --api-cert."),
+        click.option("--api-key-file", type=UNCHECKED_PATH, metavar="FILE", help="The key of --api-cert."),
         click.option("--peer-port", type=PORT, help="TCP and UDP port for the other hosts; default: 8090."),
         click.option("--overlay-port", type=PORT, help="UDP port of the overlay; default: 51820, or 4789 for vxlan."),
         click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="A label of this host."),
-        click.option("--data-dir", type=FOLDER, default=DATA_DIR, show_default=True),
+        click.option("--data-dir", type=UNCHECKED_PATH, default=DATA_DIR, show_default=True),
         click.option("--run-dir", type=click.Path(path_type=Path), default=RUN_DIR, show_default=True),
         click.option("--engine", type=click.Choice(["docker", "memory"]), default="docker", show_default=True),
         click.option("--bind", metavar="ADDRESS", help="Listen on this address only."),

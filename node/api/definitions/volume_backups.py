@@ -123,9 +123,11 @@ VOLUME_TASK = Definition(
         ),
         "finished": define("date", NULLABLE),
         "hostId": define("reference[host]", CREATE | REQUIRED),
-        "isScheduled": define("boolean"),
+        "isScheduled": define("boolean", description="whether a backup schedule, and not a user, created the task"),
         "loseData": define(
-            "boolean", CREATE | NULLABLE, description="whether to give up the dead host's data that is not restored"
+            "boolean",
+            CREATE | NULLABLE,
+            description="whether to go on if the dead host has data that is not restored; otherwise that is refused",
         ),
         "mode": define(
             "enum",

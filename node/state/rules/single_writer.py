@@ -49,7 +49,10 @@ def shared_volume_warning(service: ServiceConfig) -> str | None:
 
 
 def check_single_writer(service: Service, scale: int, shared: Collection[str], field: str = "scale") -> None:
-    """Raise RefusedError if the new `scale` gives a volume its second writer for the first time, now or in a rollback.
+    """Raise RefusedError if several containers would write to one volume at the new `scale`.
+
+    Both the current launch config and the one that a rollback would restore count. A service that has, or once had,
+    several writers is exempt.
 
     `shared` is as in `contested_volume`, and `field` is the API field that the error names.
     """
