@@ -56,6 +56,10 @@ class Goal:
     """Whether a failed upgrade rolls back automatically; crashes during the upgrade then do not abort the wait."""
     may_be_unhealthy: bool = False
     """Whether it is enough that the containers of a service run: a rollback may bring back unhealthy ones."""
+    scale: int | None = None
+    """The scale that the service must still have; None for any."""
+    is_stopped: bool | None = None
+    """Whether the service must be stopped (True) or not (False); None for either."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +85,7 @@ class GoalStatus:
 
 _IN_PROGRESS_VERBS = {
     "removed": "removing",
+    "scaled": "is being scaled",
     "started": "starting",
     "stopped": "stopping",
     "restarted": "restarting",
@@ -178,6 +183,8 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     text, undo = f"{state}{count}", _undo_hint(goal, row)
     if row.get("transitioning") == "error" and not goal.is_removal:
         return GoalStatus(False, text, reason, message or state, undo=undo)
+    if superseded := _why_superseded(goal, row):
+        return GoalStatus(False, text, reason, superseded)
     containers = () if goal.is_removal else _containers_in(goal, row)
     is_stable = not goal.is_removal and row.get("transitioning") == "no" and _is_at_scale(containers, row)
     waits = is_stable and _waits_for_health(goal, row)
@@ -192,6 +199,16 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
         lacks_only_health=waits,
         monitored=_monitor_seconds(row),
     )
+
+
+def _why_superseded(goal: Goal, row: Json) -> str | None:
+    """Return how a later change has made the goal unreachable, or None.  The service is stable then, too."""
+    if goal.scale not in (None, row.get("scale")):
+        return f"another change has set its scale to {row.get('scale')}"
+    is_stopped = row.get("state") == "inactive"
+    if row.get("transitioning") == "no" and goal.is_stopped not in (None, is_stopped):
+        return f"another change has {'stopped' if is_stopped else 'started'} it"
+    return None
 
 
 def _waits_for_health(goal: Goal, row: Json) -> bool:

@@ -411,13 +411,16 @@ def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
         confirm(session, verb, "service", none, names, yes=yes, only_short=True, detail=_size_of)
     for each, number in found:
         session.client.put(session.path("service", each.id), {"scale": number})
-    wait_for(session, [_goal(each) for each, _ in found])
+    goals = (_goal(each, scale=n, is_stopped=each.row["state"] in STOPPED_STATES) for each, n in found)
+    wait_for(session, list({goal.id: goal for goal in goals}.values()))
     for each, number in found:
-        session.printer.one({**each.row, "scale": number}, f"{each.names[0]} scaled to {number}")
+        session.printer.one(
+            {**each.row, "scale": number}, f"{each.names[0]} {outcome_verb(session, 'scaled')} to {number}"
+        )
 
 
-def _goal(each: NamedRow, *, is_removal: bool = False, may_end: bool = False) -> Goal:
-    return Goal("service", each.names[0], each.id, is_removal, may_exit=may_end)
+def _goal(each: NamedRow, **expected: Any) -> Goal:
+    return Goal("service", each.names[0], each.id, **expected)
 
 
 def _size_of(service: NamedRow) -> str:
@@ -437,7 +440,8 @@ def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, don
             session.act("service", each.id, action)
         else:
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")
-    wait_for(session, [_goal(each, may_end=action == "deactivate") for each in found])
+    stops = action == "deactivate"
+    wait_for(session, [_goal(each, may_exit=stops, is_stopped=stops) for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome_verb(session, done)} {each.names[0]}")
 

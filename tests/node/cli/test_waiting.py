@@ -116,6 +116,23 @@ def test_crashes_count_once_an_upgrade_can_no_longer_roll_back_by_itself(
     assert seen.containers == ((failed,) if counts else ())
 
 
+@pytest.mark.parametrize(
+    ("expected", "state", "error"),
+    [
+        ({"scale": 0, "is_stopped": False}, "active", None),
+        ({"is_stopped": True}, "inactive", None),
+        ({"scale": 4}, "active", "another change has set its scale to 0"),
+        ({"is_stopped": False}, "inactive", "another change has stopped it"),
+        ({"is_stopped": True}, "active", "another change has started it"),
+    ],
+)
+def test_wait_fails_if_another_change_has_undone_its_own(
+    expected: dict[str, Any], state: str, error: str | None
+) -> None:
+    seen = progress_of(replace(GOAL, **expected), {"state": state, "transitioning": "no", "scale": 0, "instances": []})
+    assert (seen.is_done, seen.error) == (error is None, error)
+
+
 def session_of(node: Node, timeout: float = 60.0, steady: float = MIN_UPTIME) -> ApiSession:
     settings = SimpleNamespace(
         wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False, steady=steady
