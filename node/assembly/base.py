@@ -213,5 +213,5 @@ def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple
     others = {*view.voters} - {view.node}
     if view.stale_since is None or 2 * len(others & {*refused_by}) <= len(others):
         return ()
-    advice = "`node leave --force` removes what is left of it here; then join again"
+    advice = "`node leave --force` removes what is left of it here, except its volumes; then join again"
     return (f"THE OTHER HOSTS REFUSE THIS ONE: it was removed from the cluster; {advice}",)

@@ -20,7 +20,7 @@ PER_HOST = "per-host"
 SHARED = "shared"
 """The containers may write to the same data at the same time."""
 _ADVICE = (
-    f"if the program supports that, give it the label {VOLUMES_LABEL}={SHARED};"
+    f"if the program supports that, upgrade the service with the label {VOLUMES_LABEL}={SHARED};"
     f" with {VOLUMES_LABEL}={PER_HOST} each container gets its own host, and its own data if that is local"
 )
 
