@@ -19,6 +19,7 @@ from dns.wire import NOERROR, NXDOMAIN, Query, Rejected
 from dns.zone import NAMESERVER_ADDRESS, Alias, Network, Record, Zone
 
 TTL = 1
+"""The time to live of the records in our replies, in seconds."""
 MAX_PLAIN_ADDRESSES = 25
 """Most addresses in a UDP reply without EDNS: old musl reads 512 bytes and ignores the truncation bit."""
 
@@ -67,6 +68,7 @@ class ChaseCname:
 
 
 Decision = Reply | Forward | ChaseCname | None
+"""What to do with a query: send a reply, forward it, resolve an external CNAME target, or (None) ignore it."""
 
 
 def answer_query(

@@ -46,13 +46,18 @@ LISTEN = (f"{NAMESERVER_ADDRESS}:53",)
 UPDATE_TIMEOUT = 10.0
 """Seconds to wait for the response to a zone update, which is work for the server."""
 STATUS_TIMEOUT = 3.0
-"""Seconds to wait for any other response: a slower server hangs, and containers cannot resolve names."""
+"""Seconds to wait for the response to any request other than a zone update.
+
+A server that takes longer is considered hung.  The wait is short, because containers cannot resolve names meanwhile.
+"""
 START_TIMEOUT = 300.0
 """Seconds to wait for the server to start.  A slow host needs minutes, and a retry would start from scratch."""
 LOCK_HELD_TIMEOUT = 15.0
-"""Seconds for which an unresponsive server may hold the lock."""
+"""Seconds for which a start is retried while a server holds the lock but does not answer; it is then terminated."""
 STOP_TIMEOUT = 5.0
+"""Seconds to wait for the server to exit after a stop request or a signal."""
 RETRY_INTERVAL = 0.1
+"""Seconds between two checks of the lock file, and between two attempts to start the server."""
 MAX_SOCKETS = 64
 """Most listening sockets that `borrow_sockets` can receive."""
 EX_RUNNING = 75

@@ -13,6 +13,7 @@ from dns.messages import FrameError, Full, Message, decode_body, encode_body, pa
 from dns.zone import GapError, Zone, ZoneChange, ZoneUpdater
 
 MAGIC = b"corral dns zone 2\n"
+"""The first bytes of a zone file, which identify its format and the format's version."""
 
 
 class ZoneFileError(Exception):

@@ -19,7 +19,11 @@ from dns.upstream import Address
 DRAIN_MESSAGES = 64
 """Most datagrams that are answered in one batch, before other tasks may run."""
 DRAIN_SECONDS = 0.002
-"""Time limit of a batch, checked after each cache miss: a zone change empties the cache, and some replies are slow."""
+"""Longest time to spend on one batch of datagrams before other tasks may run, in seconds.
+
+The limit is checked only after a query that missed the reply cache, because only such queries are slow.  Many of them
+arrive together after a zone change, which empties the cache.
+"""
 
 MAX_DATAGRAM_BYTES = 4096
 RECEIVE_BUFFER_BYTES = 1 << 20
@@ -27,7 +31,9 @@ MAX_STREAMS = 128
 """Most TCP connections that may be open at a time."""
 MAX_STREAMS_PER_CLIENT = 16
 STREAM_IDLE_TIMEOUT = 10.0
+"""Seconds in which a TCP client must send its next query, or accept a reply, before its connection is closed."""
 RETRY_INTERVAL = 1.0
+"""Seconds to wait before a failed `bind` or `accept` is tried again."""
 BACKLOG = 128
 
 logger = logging.getLogger("corral.dns")

@@ -117,7 +117,11 @@ _KINDS: Mapping[type[Message], str] = {ZoneChange: "Change", StopServer: "Stop",
 
 
 def parts_of(zone: Zone) -> Iterator[Update]:
-    """Yield the messages that carry all of `zone`, each of limited size."""
+    """Yield the messages that transfer the whole `zone`, each of limited size.
+
+    The first is a `Full` message with the zone's settings but no names.  `ZoneChange` parts then add the names and the
+    clients.
+    """
     first = replace(zone, names=FrozenMap(), reverse=FrozenMap(), scopes={}, resolvers={})
     yield Full(first, more=True)
     yield from diff_zones(first, zone, part=1)

@@ -35,10 +35,12 @@ from dns.responder import Responder
 from dns.zone import GapError, ZoneChange, ZoneUpdater
 
 MAX_CONNECTIONS = 8
+"""Most open control connections; one more closes the oldest connection that is not the publisher's."""
 BUCKETS_FREED_PER_STEP = 128
 """Buckets of a replaced zone that are freed in one step, so that queries are answered in between."""
 
 REPLY_TIMEOUT = 5.0
+"""Seconds in which a response must be sent to a control client, or its connection is closed."""
 RETRY_INTERVAL = 1.0
 
 logger = logging.getLogger("corral.dns")

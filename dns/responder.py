@@ -25,6 +25,7 @@ MAX_LOGGED_FAILURES = 20
 logger = logging.getLogger("corral.dns")
 
 UpstreamLookup = Forward | ChaseCname
+"""A query that the zone alone cannot answer: an external name, or a CNAME of ours that points to one."""
 
 
 class Responder:

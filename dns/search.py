@@ -67,10 +67,11 @@ def is_internal_name(zone: Zone, name: str) -> bool:
 
 
 def is_local_name(name: str) -> bool:
-    """Return whether `name` is a single label or under `.local`, so that an upstream failure counts as NXDOMAIN.
+    """Return whether `name` is a single label or ends in `.local`.
 
-    Resolvers of hosts have no server to ask for such names (RFC 6762), and systemd-resolved then reports a failure.
-    musl would retry for five seconds, and abandon its search list.
+    If the upstream resolvers report a failure for such a name, the client gets NXDOMAIN instead.  A host's resolver
+    usually has no server to ask for these names (RFC 6762), and systemd-resolved reports that as a failure.  After a
+    failure, musl would retry for five seconds and then abandon its search list.
     """
     return "." not in name or name.endswith(".local")
 

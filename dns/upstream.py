@@ -22,6 +22,7 @@ DEMOTION_INTERVAL = 30.0
 """Seconds for which a server that did not respond is tried last."""
 
 MAX_SERVERS = 3
+"""Most upstream resolvers that are used from one list; further ones are ignored."""
 MAX_STRAY_DATAGRAMS = 32
 """How many datagrams that do not match the query are read before the resolver is given up."""
 DNS_PORT = 53

@@ -168,7 +168,11 @@ def _with_edns(query: Query, record: ReceivedRecord) -> Query:
 
 
 def read_answers(message: bytes, max_reads: int = MAX_RESPONSE_READS) -> list[ReceivedRecord]:
-    """Return the records of the answer section, within `max_reads` fields.  Raises MalformedError."""
+    """Parse the DNS response `message`, and return the records of its answer section.
+
+    Parsing stops after `max_reads` reads from the message (see MAX_RESPONSE_READS), and the records found until then
+    are returned.  Raises MalformedError if the message is invalid.
+    """
     buffer, records = _BoundedBuffer(message, max_reads, MAX_POINTERS), list[ReceivedRecord]()
     try:
         header = DNSHeader.parse(buffer)

@@ -33,6 +33,7 @@ ENTRY_BYTES = 128
 DEFAULT_DOMAIN = "rancher.internal"
 NAMESERVER_LABEL = "corral-dns"
 NAMESERVER_ADDRESS = "169.254.169.250"
+"""The link-local address at which containers reach the DNS server of their host."""
 
 TASKS_LABEL = "_tasks"
 """The label below which the container addresses of services are stored; no stack can have this name."""
@@ -61,7 +62,10 @@ class Aname:
 
 
 Record = tuple[str, ...] | Alias | Aname
-"""Addresses as text, or other names.  Without addresses the name exists but has no running container."""
+"""The data of one name: a tuple of IP addresses as text, or a reference to other names (`Alias`, `Aname`).
+
+An empty tuple means that the name exists but has no running container.
+"""
 
 
 class GapError(Exception):
@@ -110,7 +114,7 @@ class Zone:
         return record
 
     def gather(self, aname: Aname) -> tuple[str, ...]:
-        """Return the addresses of all targets, each once, and no more than fit into a message."""
+        """Return the distinct addresses of all targets of `aname`, at most MAX_ADDRESSES."""
         found: dict[str, None] = {}
         for target in aname.targets:
             found |= dict.fromkeys(self._addresses(target))
@@ -236,7 +240,10 @@ class ZoneUpdater:
         """`scopes` and `resolvers`, if they change."""
 
     def add(self, change: ZoneChange) -> None:
-        """Add the next part; raise GapError if it does not follow."""
+        """Apply the next part of the change.
+
+        Raises GapError if the part starts from another serial than the zone's, or does not have the next part number.
+        """
         if change.from_serial != self._zone.serial:
             raise GapError(f"the change starts from serial {change.from_serial}, this zone is at {self._zone.serial}")
         if change.part != self.parts:

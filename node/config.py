@@ -95,7 +95,10 @@ DEFAULT_API_TLS = ApiTls()
 
 
 def api_url(address: str, port: int, plain_http: PlainHttp = "anywhere") -> str:
-    """Return the URL of an API for other hosts: http where that is accepted, since old clients expect it."""
+    """Return the URL at which other machines reach the API that listens on `address` and `port`.
+
+    The scheme is http if `plain_http` allows that from anywhere, since old clients expect it, and https otherwise.
+    """
     scheme = "http" if plain_http == "anywhere" else "https"
     return f"{scheme}://[{address}]:{port}" if ":" in address else f"{scheme}://{address}:{port}"
 

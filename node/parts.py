@@ -39,9 +39,12 @@ class Part:
     problem: Callable[[], Problem | None] = lambda: None
     """Returns a problem of this host for gossip to announce to the other hosts, or None."""
     is_base: bool = False
-    """Whether it keeps this node in touch with the others: such parts start first and end last."""
+    """Whether the part keeps this node in touch with other nodes. Such parts start first and end last."""
     is_supervised: bool = True
-    """False if an unexpected error may leave it in a wrong state: then the error ends the daemon."""
+    """Whether `run` is restarted after an unexpected error. If False, the error ends the daemon.
+
+    Use False for a part that such an error may leave in an inconsistent state.
+    """
 
 
 class Parts:

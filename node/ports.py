@@ -179,7 +179,9 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     secrets_version: int = 0
     """The version of the container's SecretFiles; 0 if it has none, as after a reboot."""
     stop_timeout: int | None = None
-    """The launch config's stop timeout, known once started; it applies even if the cluster has forgotten the container.
+    """The launch config's stop timeout in seconds, known once the container has started.
+
+    It is read from the engine, so it applies even if the cluster has forgotten the container.
     """
     anonymous_volumes: dict[str, str] = {}
     """Anonymous volumes that hold or may hold data: path in the container → name.  Known once it has started."""
@@ -217,9 +219,10 @@ class VolumeCopier(Protocol):
     """Copies volumes from one engine to another; all methods raise EngineError."""
 
     async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
-        """Create a migration's volumes on the target host; idempotent.
+        """Create the `volumes` of the migration `uuid` on the target host. Idempotent.
 
-        If another volume has one of the names, it is deleted with `overwrites`, and is an error without.
+        If an unrelated volume has one of these names, it is deleted when `overwrites` is true. Otherwise the call
+        raises EngineError.
         """
 
     async def copy(
@@ -235,7 +238,10 @@ class VolumeCopier(Protocol):
         """Delete each of `volumes` that the migration `uuid` has created."""
 
     async def tidy(self, besides: Sequence[str]) -> None:
-        """Delete the leftovers, except volumes, of all migrations but those in `besides`."""
+        """Delete what migrations have left behind on this host, except for the migrations whose uuids are in `besides`.
+
+        Volumes are never deleted here; use `discard` for that.
+        """
 
 
 class ContainerNetwork(msgspec.Struct, frozen=True, kw_only=True):
@@ -260,9 +266,19 @@ EngineErrorCode = Literal[
     "no-program",
     "failed",
 ]
-"""`spoiled`: the engine keeps remains of an earlier run, and can't start this container again.
-`outdated`: the registry has another build of the image than this host.
-`no-program`: the image does not have the container's command, or that cannot be run."""
+"""The kind of an EngineError, by which callers decide how to react.
+
+- `unavailable`: the engine does not answer, or the connection to it broke.
+- `image-missing`: the image is not on this host, or could not be pulled.
+- `other-platform`: the image is for another platform than the required one.
+- `outdated`: the registry has another build of the image than this host.
+- `name-taken`, `port-taken`, `address-taken`: the container's name, host port or IP address is already in use.
+- `not-found`: the container or other object does not exist.
+- `invalid`: the request cannot be carried out as given.
+- `spoiled`: the engine keeps remains of an earlier run, and cannot start this container again.
+- `no-program`: the container's command is missing from the image, or cannot be run.
+- `failed`: any other error.
+"""
 NO_PROGRAM = 127
 """The exit code that a host reports after `no-program`, as a shell would."""
 
@@ -290,7 +306,7 @@ class LogLine(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unk
     """One line of a container's log."""
 
     kind: int
-    """The source, and UNFINISHED if the line goes on."""
+    """The line's source (OUT, ERR or BOTH), combined with the flag UNFINISHED if the line is only a fragment."""
     at: str
     """RFC 3339 with nanoseconds, from the engine; empty if it gave none."""
     line: bytes
@@ -307,6 +323,7 @@ class ExecSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 CopyMode = Literal["stat", "read", "write"]
+"""What `StreamingEngine.archive` does with a path in a container: describe it, copy it out, or copy files into it."""
 
 
 class ExecSession(Protocol):
@@ -385,7 +402,10 @@ class Engine(Protocol):
         """
 
     async def list_pulled(self) -> tuple[PulledImage, ...]:
-        """Return the images that `pull` has brought here, also before a restart, unless others have tagged them."""
+        """Return the images that `pull` has fetched to this host, including those from before a daemon restart.
+
+        An image that someone else has tagged is left out.
+        """
 
     async def remove_pulled(self, image_id: str) -> bool:
         """Remove an image if `list_pulled` has it and no container uses it; return whether it was removed."""
@@ -397,7 +417,10 @@ class Engine(Protocol):
         """
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
-        """Provide the files of a container with secrets: before it is created, and before each start."""
+        """Write the secret files that the container `uuid` mounts.
+
+        Call this before the container is created, and before each start.
+        """
 
     async def drop_secrets(self, besides: Collection[str]) -> None:
         """Delete the secret files of all containers except those whose uuids are in `besides`."""
@@ -420,7 +443,7 @@ class Engine(Protocol):
         """Return the bytes in each local volume, by name; this reads all their folders, and may take minutes."""
 
     async def remove_volume(self, name: str) -> None:
-        """Remove a volume with its data; an error if any container has it, also a stopped one."""
+        """Remove a volume with its data. Raises EngineError if any container, running or stopped, uses the volume."""
 
     def copier(self) -> VolumeCopier:
         """Return the engine's volume copier, which is loaded on first use."""
@@ -471,7 +494,7 @@ class ImageStore(Protocol):
         """Tag a built or loaded image and record its origin. Fails with `other-platform` if this host cannot run it."""
 
     async def remove(self, image: LocalImage) -> None:
-        """Remove an image and its backup, unless a container has it."""
+        """Remove an image and the backup that `back_up` made of it, unless a container uses the image."""
 
     async def back_up(self, references: Collection[str]) -> Mapping[str, str]:
         """Back up exactly these images, so that they survive a prune. Return the reason for each failure, by reference.
@@ -487,7 +510,10 @@ class StackClient(Protocol):
     """The stacks of the swarm that an engine manages.  Each call may raise EngineError."""
 
     async def find(self) -> Sequence[tuple[str, Mapping[str, str]]]:
-        """Return kind and labels of the `services`, `networks`, `secrets` and `configs` that have STACK_LABEL."""
+        """List the swarm's objects that have the label STACK_LABEL, as (kind, labels) pairs.
+
+        The kind is `services`, `networks`, `secrets` or `configs`.
+        """
 
     async def run(
         self, words: Sequence[str], files: Mapping[str, str], variables: Mapping[str, str], logins: Mapping[str, Login]
@@ -507,7 +533,11 @@ class StreamingEngine(Engine, Protocol):
     def logs(
         self, external_id: str, *, follow: bool, lines: int | None = None, since: float | None = None
     ) -> AbstractAsyncContextManager[AsyncIterator[tuple[LogLine, ...]]]:
-        """Read the last `lines` (None: all) since a time in seconds since the epoch; wait for more if `follow`."""
+        """Open a container's log, and yield batches of lines.
+
+        `lines` limits the log to that many of the latest lines, and `since` skips lines older than that time, in
+        seconds since the epoch. None means no limit. With `follow`, the stream stays open and delivers new lines.
+        """
 
     def exec(self, external_id: str, spec: ExecSpec) -> AbstractAsyncContextManager[ExecSession]:
         """Run a command in a running container; at the end of the block its connection is closed."""
@@ -555,7 +585,10 @@ class VolumeFiles(Protocol):
     """Direct access to the files of volumes.  Each call blocks, and may raise EngineError."""
 
     def locate(self, name: str, *, create: bool = False) -> Path:
-        """Return where this process finds a volume or a folder of the host; `create` makes a missing volume."""
+        """Return the path at which this process can access `name`, which is a volume or a folder of the host.
+
+        With `create`, a missing volume is created first.
+        """
 
     def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
         """Return the running containers that mount any of these volumes or host folders."""

@@ -255,7 +255,10 @@ def check_firewall(kernel: KernelFeatures) -> Finding:
 
 
 def check_range(in_use: tuple[str, ...], network: str) -> Finding:
-    """Fail unless `in_use` is empty. It describes the host's networks that overlap the overlay `network`."""
+    """Fail if the overlay's address range `network` is already used on the joining host.
+
+    `in_use` describes each of the host's networks that overlaps the range, and is empty if there is no overlap.
+    """
     if not in_use:
         return Finding("address range", "ok", f"{network} is free here")
     return Finding(

@@ -25,9 +25,9 @@ class Claim(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=
     place: _Word
     """A digest that identifies the machine and the data folder. It differs for a copy of the folder."""
     known: Annotated[tuple[_Word, ...], Meta(max_length=MAX_KNOWN)]
-    """The `start` ids of this folder's earlier runs.
+    """The `start` ids of earlier runs of the daemon from this data folder.
 
-    The cluster looks for the last start that it recorded among them.
+    The cluster checks whether the last start that it has recorded for the node is in this list.
     """
     address: _Word = ""
     """The claimant's address. Set only when the leader forwards the claim to the daemon already using this identity."""

@@ -20,6 +20,7 @@ Incarnation = NewType("Incarnation", int)
 """A counter that orders gossip (SWIM) messages about a member. Only that member raises it, as to refute its death."""
 
 NODE_DOMAIN = "node.corral.internal"
+"""The DNS suffix of the name in a node's certificate, which is `<node id>.node.corral.internal`."""
 
 _NODE_ID = re.compile(r"[0-9a-f]{32}\Z")
 

@@ -74,9 +74,10 @@ def new_ca(cluster_id: str, key: PrivateKey, now: datetime, *, serial: int | Non
 
 
 def cross_sign(new: Certificate, old: Certificate, old_key: PrivateKey) -> Certificate:
-    """Return a certificate by which clients that trust `old` accept what `new` has signed.
+    """Return a cross-certificate: the CA certificate `new`, signed with the key of the previous CA `old`.
 
-    Both CAs have one name, so it is self-issued and does not count towards the path length (RFC 5280, 4.2.1.9).
+    With it in the chain, clients that trust only `old` accept certificates that `new` has issued. Both CAs have the
+    same name, so the cross-certificate is self-issued and does not count towards the path length (RFC 5280, 4.2.1.9).
     """
     times = new.not_valid_before_utc, new.not_valid_after_utc
     serial, extensions = x509.random_serial_number(), list(new.extensions)

@@ -42,7 +42,7 @@ class ReadmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
     challenge: Annotated[bytes, Meta(max_length=256)] = b""
     certificate: Der = b""
     ca_step: int = 0
-    """With `valid` and `granted`, the cluster's current count of CA rotation phases, which rises with each phase."""
+    """How many phases of CA rotations the cluster has gone through. Set only with `valid` and `granted`."""
 
 
 def challenge_context(csr: bytes) -> bytes:

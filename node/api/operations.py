@@ -39,7 +39,10 @@ REMOVAL_DELAY = 1.0
 
 
 def keeps_majority(voters: Collection[NodeId], alive: Collection[NodeId], leaving: NodeId) -> bool:
-    """Whether the remaining voters that are alive form a majority."""
+    """Return whether the Raft group still has a quorum after the node `leaving` has left.
+
+    This holds if more than half of the other `voters` are in `alive`, and also if there are no other voters.
+    """
     staying = [voter for voter in voters if voter != leaving]
     return not staying or sum(voter in alive for voter in staying) > len(staying) // 2
 
@@ -58,13 +61,14 @@ class NodeOperations:
     """Returns diagnostic findings about clones of this host."""
     recoverer: Recoverer
     cleanups: Sequence[Callable[[], Awaitable[None]]]
-    """Remove the traces of the cluster from this host, in this order; they raise EngineError."""
+    """The functions that remove the cluster's traces from this host, in calling order; they may raise EngineError."""
     wake_leader: Callable[[], None]
     """Makes the leader's background work run now, if this node is the leader."""
     now_ms: Callable[[], int]
     stop: trio.Event
     """Set after leaving, to shut the daemon down."""
     join_gossip: Callable[[], None] = lambda: None
+    """Makes this node try to join the gossip group through its known addresses."""
     is_fenced: Callable[[], bool] = lambda: False
     """Returns whether this host has stopped its containers because the cluster has replaced it."""
     wants_to_leave: bool = False
@@ -128,8 +132,11 @@ class NodeOperations:
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
         """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends.
 
-        With `force`, leave even as the last host, if the others lose their majority, or if the cluster is unavailable.
-        `lose_data` accepts the loss of data that only this host has; the cluster has done that for a fenced host.
+        Leaving is normally refused in three cases: this is the last host, the other voters would lose their majority,
+        or the cluster is unavailable.  `force` overrides all three.
+
+        `lose_data` accepts the loss of data that only this host has.  It is implied if the cluster has already replaced
+        this host (see `is_fenced`).
         """
         consensus, me = self.consensus, self.identity.current.node
         host = host_of_node(consensus.state, me)

@@ -61,7 +61,7 @@ from node.model.images import with_current_example
 from node.ports import Unavailable
 
 READ_TIMEOUT = 5.0
-"""How long a linearizable read waits for a majority."""
+"""Seconds that a linearizable read waits for a majority of the Raft voters."""
 FREED_AT_ONCE = 50
 """Number of cached results of an outdated state that are freed before other tasks get to run."""
 SMALL_PAGE_BYTES = 64 * 1024

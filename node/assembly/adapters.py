@@ -112,7 +112,7 @@ class Adapters:
     forwarder: Forwarder | None = None
     """Forwards the virtual IPs of services to their containers."""
     find_address: Callable[[Identity], str | None] = lambda identity: identity.address
-    """Returns the address that this host has now, or None if that is unclear."""
+    """Returns this host's current IP address for advertising to peers, or None if none can be chosen."""
     host_answers: Callable[[str, int], Awaitable[bool]] | None = None
     """Probes whether a host is up, given an address and port, even if its daemon is down.
 
@@ -121,7 +121,7 @@ class Adapters:
     tunnel_answers: Callable[[str, int], Awaitable[bool]] = is_host_reachable
     """Like `host_answers`, for an overlay address."""
     has_lost_rules: Callable[[], bool] | None = None
-    """Whether Docker's firewall rules are gone; blocks."""
+    """A blocking function that returns whether Docker's firewall rules have disappeared from this host."""
     find_firewall: FindFirewall = find_no_firewall
     stand_in: StandIn | None = None
     """A fake container on the overlay's bridge, from which `node doctor` tests the network."""

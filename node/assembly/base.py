@@ -41,6 +41,7 @@ class LaterParts:
     """Late-bound callbacks into parts that are built after `BaseParts`; none is called before the node runs."""
 
     parts: Callable[[], Parts]
+    """Returns the collection of all parts of this node."""
     claim: Callable[[], Awaitable[None]]
     """Waits until this node may take part in the cluster; raises CannotRunError if a clone acts as this host."""
     serve_stream: Streamer
@@ -206,9 +207,11 @@ def meta_of(identity: Identity) -> Meta:
 
 
 def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
-    """Return an alarm if this host was removed while down: it has no leader, and most other voters reject it.
+    """Return an alarm message if this host seems to have been removed from the cluster while it was down.
 
-    A majority is enough, since some of the voters that it remembers may have been removed too.
+    That is assumed if `view` shows no leader, and more than half of the other Raft voters are in `refused_by`, the
+    peers that reject this host. A majority is enough, since some of the voters that this host remembers may have been
+    removed too. Otherwise the result is empty.
     """
     others = {*view.voters} - {view.node}
     if view.stale_since is None or 2 * len(others & {*refused_by}) <= len(others):

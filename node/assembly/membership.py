@@ -92,7 +92,7 @@ class MembershipParts:
         return {"its certificate": own, "the certificate of its API": self.api_certificate.shown.certificate}
 
     def is_api_renewed(self) -> bool:
-        """Whether a CA rotation is done with the API's certificate.
+        """Whether the API's TLS certificate needs no further renewal for a rotation of the cluster's CA.
 
         That is so if the certificate is from the current CA, or was supplied by the operator.
         """

@@ -8,7 +8,7 @@ from hashlib import sha256
 REQUEST_CHARS = 32
 """Length of a request id, in hex digits."""
 APPROVAL_MS = 120_000
-"""How long after the approval the CLI can exchange its secret for a session."""
+"""Milliseconds after the approval during which the CLI can exchange its secret for a session."""
 PAGE = "/cli-login"
 """The path of the approval page in the web UI."""
 PENDING = "AuthorizationPending"

@@ -26,7 +26,10 @@ MAX_CHARS = 2048
 """Maximum length of a signed login."""
 
 Purpose = Literal["state", "ticket"]
-"""What a signed login is used as: the OAuth `state`, or the setup `ticket` in a URL from `setup_url`."""
+"""The use for which a BrowserLogin is signed; a signature for one use is invalid for the other.
+
+`state` is the OAuth parameter of that name. `ticket` is the query parameter in a URL from `setup_url`.
+"""
 
 
 class BrowserLogin(msgspec.Struct, frozen=True, array_like=True):
@@ -61,10 +64,11 @@ def sign_login(keys: Sequence[bytes], purpose: Purpose, login: BrowserLogin) -> 
 
 
 def setup_url(keys: Sequence[bytes], site: str, draft_uuid: str, asker: Caller, now_ms: int) -> str:
-    """Return a login URL that enables a newly configured provider, and makes its user an administrator.
+    """Return the URL at which an administrator tests a newly configured login provider by logging in with it.
 
-    `site` is Corral's base URL, `draft_uuid` identifies the configuration that is not enabled yet, and `asker` is the
-    administrator who requests the URL.
+    A successful login there enables the provider, and makes the user who logged in an administrator. `site` is Corral's
+    base URL, `draft_uuid` identifies the configuration that is not enabled yet, and `asker` is the administrator who
+    requests the URL.
     """
     ticket = sign_login(keys, "ticket", BrowserLogin(draft_uuid, now_ms + LIFETIME_MS, is_setup=True, asker=asker))
     return f"{site.rstrip('/')}{PATH}?ticket={ticket}"

@@ -53,7 +53,10 @@ def hash_certificate(certificate: bytes) -> bytes:
 
 
 def secret_matches(stored: bytes, secret: str) -> bool:
-    """Compare a secret in constant time; False if `stored` is not from `hash_secret`."""
+    """Return whether `secret` matches the hash `stored`, comparing in constant time.
+
+    The result is False if `stored` is not a result of `hash_secret`.
+    """
     if len(stored) != _STORED_BYTES or len(secret) > MAX_SECRET_CHARS:
         return False
     return hmac.compare_digest(stored, hash_secret(secret, stored[:SALT_BYTES]))

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 SETTING = "password.min.length"
 """The name of the cluster setting for the minimum password length.
 
-A value below the default, meant for old scripts, also allows a password equal to the login name.
+Setting it below DEFAULT_MIN_LENGTH has a second effect, meant for old scripts: a password may then equal the login
+name.
 """
 DEFAULT_MIN_LENGTH = 8
 MAX_MIN_LENGTH = 128

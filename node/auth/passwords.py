@@ -17,13 +17,17 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Lane = Literal["known", "strangers", "changes"]
-"""The queue that a hash waits in: logins from known clients, other logins, or new passwords."""
+"""The queue in which a request waits for a hashing thread.
+
+`known` is for logins from clients that have logged in before, `strangers` for all other logins, and `changes` for
+hashing new passwords.
+"""
 
 TIME_COST = 2
 MEMORY_KIB = 19_456
 PARALLELISM = 1
 MAX_CONCURRENT_HASHES = 2
-"""Each hash takes MEMORY_KIB of memory while it is computed."""
+"""Maximum number of hashes computed at once; each takes MEMORY_KIB of memory meanwhile."""
 MAX_WAITING = 64
 """Maximum number of pending hashes per lane."""
 MAX_PASSWORD_CHARS = 1024

@@ -28,8 +28,9 @@ from protocol.seal import (
 )
 
 SIGNING = b"sign tokens"
-"""The label with which the signing key is derived from a gossip key; SEALING is that of the encryption key."""
+"""The label with which the key for signing tokens is derived from a gossip key."""
 SEALING = b"seal secrets at rest"
+"""The label with which the key for encrypting the ring is derived from a gossip key."""
 MAX_RETIRED_KEYS = 32
 """Maximum number of retired signing keys that are kept; sessions signed with older keys end early."""
 
@@ -74,8 +75,9 @@ class Ring:
     def gossip(self, step: KeyStep) -> Keyring:
         """Return the keys with which gossip sends and receives during a step of the rotation.
 
-        In `install` it sends with the previous key, and in `use` with the newest; both steps accept either key. In
-        `done` only the newest is left.
+        The steps are `install`, `use` and `done`, in this order. In `install`, gossip sends with the previous key and
+        accepts both keys. In `use`, it sends with the newest key and still accepts both. In `done`, only the newest key
+        is left.
         """
         if step == "install":
             return Keyring(self.previous, (self.newest,))

@@ -14,6 +14,7 @@ from node.model import Account, SparedSession, State
 from node.state.tables.members import find_account
 
 SESSION_MS = 57_600_000
+"""The lifetime of a session token in milliseconds: 16 hours."""
 MAX_TOKEN_CHARS = 2048
 MAX_AHEAD_MS = 300_000
 """How far in the future a token may be issued, in milliseconds: the clocks of hosts differ."""
@@ -39,7 +40,10 @@ class Session(msgspec.Struct, frozen=True):
 def issue_session(
     keys: Sequence[bytes], account: Account, *, cluster_id: str, session_id: str, now_ms: int, ended: int = 0
 ) -> tuple[str, Session]:
-    """Return a token for an account, and its contents; `ended` is the result of `cluster_session_counter`."""
+    """Start a login session for an account; return the signed token and the Session that it encodes.
+
+    `ended` is how often all sessions of the cluster have been revoked, as returned by `cluster_session_counter`.
+    """
     import jwt  # Imported on the first login: most nodes never have one.
 
     session = Session(account.id, account.sessions + ended, session_id, now_ms + SESSION_MS)

@@ -32,11 +32,14 @@ MAX_CLIENTS = 8
 QUEUES = 1024
 """Number of queues. Logins, existing or not, are hashed onto them, so a flood of names cannot evict a queue."""
 MAX_TURNS = 40
-"""Maximum turns in one queue. In a full queue, a newcomer takes over a turn of the subnet that holds the most."""
+"""Maximum number of turns in one queue.
+
+If the queue is full, a new address may take over a turn from the subnet that holds the most turns.
+"""
 FORGET_AFTER = 900.0
 """Seconds after the last failure at which a failure count is reset."""
 KEEP_TURN = 120.0
-"""Seconds for which a due turn stays reserved for its address."""
+"""Seconds for which a turn stays reserved for its address after the turn's time has come."""
 
 
 class BackoffRule(msgspec.Struct, frozen=True):

@@ -147,7 +147,7 @@ class Client:
         return self.ask("POST", path, body=body or {}, **more)
 
     def put(self, path: str, body: Mapping[str, Any]) -> Json:
-        """Change fields."""
+        """Update the fields in `body` of the resource at `path`, and return the API's response."""
         return self.ask("PUT", path, body=body)
 
     def delete(self, path: str) -> Json:
@@ -191,7 +191,11 @@ class Client:
         timeout: float | None = None,
         is_patient: bool = True,
     ) -> httpx.Response:
-        """Send a request and return the response, even an error. If `is_patient`, retry when safe after Retry-After."""
+        """Send a request and return the raw response, even if it has an error status.
+
+        With `is_patient`, a 503 with Retry-After is retried for up to RETRY_SECONDS, unless the request may already
+        have changed something. Raises CliError if no response arrives.
+        """
         give_up_at = self._clock() + (RETRY_SECONDS if is_patient else 0)
         while True:
             response = self._send(method, path, content, params, timeout)

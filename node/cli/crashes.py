@@ -22,14 +22,14 @@ Json = dict[str, Any]
 START_ONCE = "io.rancher.container.start_once"
 """The label that marks a container as a job, which runs once and is expected to exit."""
 CRASH_TIMEOUT = 4.0
-"""Seconds after its first exit from which a container that is down counts as crashed.
+"""Grace period in seconds after a container's first exit. If the container is down after it, it counts as crashed.
 
-Until then it may be retrying while a dependency starts.
+During the grace period the container may be retrying while a dependency starts.
 """
 START_TIMEOUT = 30.0
-"""Replaces CRASH_TIMEOUT for a starting container whose exit may have been a deliberate stop.
+"""Grace period in seconds for a container that is starting again after what may have been a deliberate stop.
 
-It is longer because a busy host is slow to start containers.
+It applies instead of CRASH_TIMEOUT, and is longer because a busy host is slow to start containers.
 """
 MAX_RESTARTS = 3
 """Number of observed restarts at which a container counts as being in a crash loop."""

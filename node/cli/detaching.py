@@ -30,7 +30,9 @@ POLL_INTERVAL = 0.25
 LOG_LINES = 12
 """Number of lines from the end of the daemon's log that are shown after a failed start."""
 LOG_FILE = "daemon.log"
+"""Name of the daemon's log file in its data folder; used when the daemon is not a systemd service."""
 JOURNAL = "journalctl -u corral"
+"""The command that shows the daemon's log when the daemon is a systemd service."""
 
 
 def program_argv() -> tuple[str, ...]:

@@ -39,7 +39,10 @@ class CliError(click.ClickException):
 
     exit_code = FAILED
     is_failed_read = False
-    """Whether the error is only that a read request found the node unreachable or unavailable."""
+    """Whether the failed request only read data, and failed because the daemon was unreachable or unavailable.
+
+    A command that is waiting for an accepted change reports such an error as ContactLost.
+    """
 
     def __init__(
         self, what: str, why: str | None = None, try_: str | None = None, *, log: tuple[str, ...] = ()

@@ -87,10 +87,11 @@ def find_running(session: ApiSession, text: str, *, or_stopped: bool = False) ->
 
 
 def check_role(session: ApiSession, noun: str, found: NamedRow, action: str) -> None:
-    """Raise the API's 403 error if the user's role forbids `action` on `found`, a resource of type `noun`.
+    """Find out whether the user's role forbids `action` on the resource `found`; if so, raise the API's 403 error.
 
-    Does nothing if the resource offers any action besides `logs`. Otherwise the action is really sent, because only the
-    API knows whether the role is the reason. Other API errors are ignored.
+    `noun` is the resource's type. If the API lists any action besides `logs` for the resource, nothing is checked.
+    Otherwise either the user's role or the resource's state may be hiding the actions. To tell which, this function
+    really POSTs `action`, and ignores every API error except 403.
     """
     from node.cli.client import ApiFailure
 

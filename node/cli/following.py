@@ -17,6 +17,7 @@ from node.cli.settings import WAIT_TIMEOUT
 T = TypeVar("T")
 
 POLL_SECONDS = 0.15
+"""Seconds between two polls at first, and for as long as the change makes progress."""
 SLOW_POLL_SECONDS = 1.0
 SLOW_AFTER = 10.0
 """Seconds without progress after which polls are SLOW_POLL_SECONDS apart."""

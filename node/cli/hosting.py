@@ -70,7 +70,10 @@ class DaemonSettings:
 
     @property
     def wants_unit(self) -> bool:
-        """Whether the daemon is to run as a systemd service: with --detach and Docker, on a host that has systemd."""
+        """Whether the daemon should run as a systemd service.
+
+        This is true if --detach was given, the engine is Docker, and this host runs systemd.
+        """
         return self.detach and self.has_overlay and SYSTEMD.is_dir()
 
 
@@ -180,9 +183,10 @@ def _settings(flags: dict[str, Any]) -> DaemonSettings:
 
 
 def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
-    """Return the API's current TLS settings `now` (None for the defaults) with the options in `host` applied.
+    """Return the API's TLS settings after applying --api-http, --api-cert and --api-key-file from `host`.
 
-    Raises CliError if the given certificate or key is unusable.
+    `now` holds the settings that are in effect so far; None stands for the defaults. Raises CliError if the given
+    certificate or key is unusable.
     """
     chosen = now or ApiTls()
     if host.api_http is not None:

@@ -34,7 +34,9 @@ def fetch_identity(session: ApiSession, kind: str, external_id: str) -> Json:
 
 
 def find_identity(session: ApiSession, text: str, listed: Sequence[Json], *, removes: bool = False) -> Json:
-    """Resolve `text` to an identity. It is a full login, an account id, `TYPE:ID`, or the id of a row in `listed`.
+    """Return the identity that the user means by `text`, in order to grant or revoke its access.
+
+    `text` is a full login name, an account id, `TYPE:ID`, or the id of a row in `listed`.
 
     `listed` holds the identities that already have the access that is being changed. Set `removes` when revoking
     access: a login is then looked up in `listed` first.

@@ -67,7 +67,7 @@ class CliGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find the command, or say what to type instead."""
+        """Look up the subcommand `args[0]`. For a name in `hints`, raise UsageError with the suggested command."""
         name = args[0]
         if name in self.hints and not ctx.resilient_parsing:
             raise click.UsageError(
@@ -132,7 +132,7 @@ class LazyGroup(CliGroup):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find the command, or say which one was probably meant."""
+        """Look up the command or alias `args[0]`. For an unknown name, raise UsageError that lists similar names."""
         name = args[0]
         if args == [name] and name in self.alone and not ctx.resilient_parsing:
             raise click.UsageError(self.alone[name], ctx)

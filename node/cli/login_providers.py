@@ -22,7 +22,7 @@ from node.model import ProviderKind
 
 Json = dict[str, Any]
 POLL_SECONDS, WAIT_SECONDS = 1.0, 600.0
-"""How often to check for, and how long to await, the browser login that activates a provider."""
+"""Poll interval and timeout, in seconds, of the wait for the browser login that activates a provider."""
 MODES = ("restricted", "unrestricted")
 """The values of --site-access: only admitted users and groups may log in, or everybody whom the provider accepts."""
 
@@ -165,3 +165,4 @@ def _command(kind: ProviderKind) -> click.Command:
 
 
 COMMANDS = tuple(map(_command, KINDS))
+"""The subcommands of `access-control enable`, one for each kind of login provider."""

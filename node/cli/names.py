@@ -99,10 +99,10 @@ def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") 
 
 
 def pick_serving(containers: Sequence[NamedRow], text: str, where: str = "") -> NamedRow:
-    """Pick a container like `pick`, but resolve duplicate names; for commands that only look into a container.
+    """Return the container that matches `text`, like `pick`, but choose among a service's containers of equal name.
 
     During an upgrade or a move two containers of a service share a name. Prefer the running one, then the one that is
-    about to run, then the newer one.
+    about to run, then the newer one. Use this only for commands that look into a container, such as `logs`.
     """
     twins = [each for each in containers if text in each.names]
     services = {each.row.get("serviceId") for each in twins}

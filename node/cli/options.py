@@ -147,7 +147,7 @@ def list_options() -> Callable[[F], F]:
 
 
 def timeout_option(default: float, help: str = "How long to wait") -> Callable[[F], F]:
-    """Return the option --wait-timeout; `default` is only for the help."""
+    """Add the option --wait-timeout. `default`, in seconds, only appears in the help text and is not applied here."""
     limit = "no limit" if default == math.inf else f"{default:g}"
     return _option("--wait-timeout", type=float, metavar="SECONDS", help=f"{help}; default: {limit}.")
 

@@ -99,9 +99,10 @@ def _is_needed(session: ApiSession, host: Json) -> bool:
 
 
 def can_hand_over(session: ApiSession, host_path: str) -> bool:
-    """Return whether a host should hand its control role over before it leaves, and another host can take it.
+    """Return whether a host that is about to leave should first hand its control role to another host.
 
-    False if the host has no control role, or if at least two other hosts serve the orchestrator's API.
+    True only if all three conditions hold: the host has the control role, fewer than two other control hosts serve the
+    orchestrator's API, and another active host is able to take over.
     """
     if not _is_needed(session, host := session.client.get(host_path)):
         return False

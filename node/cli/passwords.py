@@ -33,7 +33,7 @@ def read_password(prompt: str, *, from_stdin: bool, is_new: bool = False) -> str
 
 
 def read_code(prompt: str = "Code of your authenticator app, or a recovery code") -> str:
-    """Return the code of a second factor: from the terminal, or the next line of standard input."""
+    """Prompt for a two-factor authentication code; without a terminal, read it from a line of standard input."""
     code = click.prompt(prompt, err=True) if sys.stdin.isatty() else sys.stdin.readline()
     if not code.strip():
         raise CliError("the code of an authenticator app is needed", None, "pipe it in, on the line after the password")

@@ -35,7 +35,7 @@ class Display(Protocol):
     """Shows the progress of a command."""
 
     def show(self, lines: Sequence[str | Transfer]) -> None:
-        """Show the current lines."""
+        """Display `lines`, which describe the whole current progress and supersede the lines of the previous call."""
 
 
 class PlainDisplay:

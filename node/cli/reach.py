@@ -66,7 +66,11 @@ MAX_LABEL = 63
 
 
 def parse_url(text: str) -> ApiUrl:
-    """Read `http://h1:8080`, `https://h1`, `h1`, `h1:8080`, with or without `/v1…`; CliError for anything else."""
+    """Parse an API address that the user gave, such as `https://h1`, `h1:8080` or `http://h1:8080/v1/projects/1a5`.
+
+    An address without a scheme uses http, and the default API port unless it names a port. Raises CliError if `text`
+    is invalid or contains credentials.
+    """
     written = text.strip()
     bare = "://" not in written
     if bare and written.count(":") > 1 and not written.startswith("["):

@@ -36,6 +36,7 @@ ProbeOutcome = Literal["silent", "leaderless", "working", "other CA"]
 leader, and trusts the backup's CA. "other CA": it has no leader, and trusts a different CA.
 """
 PROBE_TIMEOUT = 5.0
+"""Seconds to wait for the answer of each host that the backup lists."""
 WELCOME = "The cluster is restored, and paused.  When `node status` shows its hosts, run `node backup resume`.\n"
 """The message that is printed once the restored daemon is ready."""
 

@@ -80,9 +80,10 @@ def open_access_alarms(cluster: Json) -> tuple[str, ...]:
 
 
 def equivalent_command(noun: str) -> str:
-    """Return the command to suggest when the user has named a resource of the other type `noun`.
+    """Return the command to suggest when the user gave the running command a resource of the wrong type.
 
-    This is `node NOUN VERB` with the verb of the running command, or with `inspect` if `noun` has no such verb.
+    `noun` is the resource's actual type. For example, if `node service rm` was given a stack, the result is
+    `node stack rm`. If `noun` has no subcommand of the same name, the result is `node NOUN inspect`.
     """
     ctx = click.get_current_context()
     group = ctx.find_root().command
@@ -134,7 +135,7 @@ class ApiSession:
 
     @property
     def context(self) -> contexts.Context:
-        """The saved context that the target comes from; CliError if there is none."""
+        """The same as `saved_context`, for commands that require a context: raises CliError instead of being None."""
         if (found := self.saved_context) is None:
             why = f"{self.target.place} comes from {self.target.why}, not from a saved context"
             try_ = "save it with `node ctx add NAME --url URL`, and choose it with --context or `node ctx use`"
@@ -196,7 +197,7 @@ class ApiSession:
 
     @cached_property
     def scope(self) -> str:
-        """The path under which the environment's resources are."""
+        """The API path prefix of the current environment's resources, such as `/v1/projects/1a5`."""
         return f"/v1/projects/{self.environment['id']}"
 
     @property
@@ -205,8 +206,9 @@ class ApiSession:
         return f" in environment {self.environment.get('name') or self.environment['id']}"
 
     def path(self, noun: str, identity: str | None = None) -> str:
-        """Return the API path of the current environment's `noun` collection, or of its resource with the id
-        `identity`.
+        """Return the API path of the collection of `noun` resources in the current environment.
+
+        If the resource id `identity` is given, return the path of that single resource instead.
         """
         root = f"{self.scope}/{PLURALS[noun]}"
         return root if identity is None else f"{root}/{identity}"
@@ -270,7 +272,7 @@ class ApiSession:
 
 
 def pass_session(func: Callable[Concatenate[ApiSession, P], T]) -> Callable[P, T]:
-    """Pass the session to a command as its first argument."""
+    """Decorate a command so that it gets a new ApiSession as its first argument, which is closed afterwards."""
 
     @functools.wraps(func)
     def run(*args: P.args, **kwargs: P.kwargs) -> T:

@@ -57,5 +57,5 @@ def settings() -> Settings:
 
 
 def settings_of(ctx: click.Context) -> Settings:
-    """Return the shared options of a command's context."""
+    """Return the shared options that were collected in the click context `ctx`."""
     return Settings(**ctx.meta.get(META_KEY, {}))

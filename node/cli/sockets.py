@@ -19,6 +19,7 @@ from node.cli.trust import explain_verify_error
 from node.http.rendering import render_request
 
 CONNECT_TIMEOUT = 10.0
+"""Timeout in seconds for connecting, and for each read and write of the handshake."""
 RECEIVE_BYTES = 64 * 1024
 """The buffer size of one `recv` call."""
 MAX_MESSAGE = 4 * 1024 * 1024

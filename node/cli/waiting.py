@@ -36,7 +36,7 @@ MIN_UPTIME = 2.0
 """Seconds that started containers must keep running before a wait succeeds; the default of --steady."""
 _RUNNING_STATES = ("active", "upgraded", "canceled-upgrade")
 COUNT_EVERY = 1.0
-"""Seconds between two counts of a service's containers: they are expensive for the node."""
+"""Seconds between two fetches of a changing service's containers; that request is expensive for the daemon."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,10 @@ class Goal:
     auto_rollback: bool = False
     """Whether a failed upgrade rolls back automatically; crashes during the upgrade then do not abort the wait."""
     may_be_unhealthy: bool = False
-    """Whether it is enough that the containers of a service run: a rollback may bring back unhealthy ones."""
+    """Whether a service's containers only need to run, without passing their health checks.
+
+    This is set for steps such as a rollback, which may bring back containers that are unhealthy.
+    """
     scale: int | None = None
     """The scale that the service must still have; None for any."""
     is_stopped: bool | None = None
@@ -99,7 +102,10 @@ _IN_PROGRESS_VERBS = {
 
 
 def outcome_verb(session: ApiSession, done: str) -> str:
-    """Return the verb that reports an accepted change: `done` ("removed"), or with --no-wait "removing"."""
+    """Return the verb for a command's final message, given its past tense `done`, such as "removed".
+
+    With --no-wait the change may still be in progress, so the progressive form is returned, such as "removing".
+    """
     return done if session.settings.wait else _IN_PROGRESS_VERBS.get(done, done)
 
 

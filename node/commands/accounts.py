@@ -98,7 +98,7 @@ class EnableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     access_mode: str = "unrestricted"
     """The value of the setting `api.auth.local.access.mode`, which the API reports as `accessMode`."""
     is_trial: bool = False
-    """Only create the login, so that the administrator can try it before access control is turned on."""
+    """Whether to only create the login, so that the administrator can try it before access control is turned on."""
 
 
 class DisableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -118,7 +118,7 @@ class SetPreference(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class EndSession(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Log out: the session is refused until it would have expired."""
+    """Log a session out, by putting its id on a revocation list until the session would have expired anyway."""
 
     SUBMITTED_BY = "user"
 

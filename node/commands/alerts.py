@@ -37,6 +37,7 @@ class AddAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     problem: str = ""
     """The key of the problem to silence; empty for all problems in the scope."""
     seconds: int
+    """How long the silence lasts."""
     description: str = ""
     is_by_admin: bool = False
     """Whether an administrator created the silence. Only then does it apply to cluster-wide receivers too."""
@@ -77,7 +78,10 @@ class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record that a receiver got a "no leader" alert, which could not be recorded during the outage."""
+    """Record afterwards that the host `node` sent a "no leader" alert to a receiver.
+
+    The host sends this command once there is a leader again, since nothing can be written to the log without a leader.
+    """
 
     SUBMITTED_BY = "host"
 

@@ -10,12 +10,15 @@ from protocol.ids import NodeId
 
 
 class RotateCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Request a CA rotation, which the leader then starts. During a rotation, only `without` takes effect."""
+    """Request a CA rotation, which the leader then starts.
+
+    If a rotation is already running, no new rotation is requested; the hosts in `without` are still excluded from it.
+    """
 
     SUBMITTED_BY = "user"
 
     without: tuple[int, ...] = ()
-    """Ids of further hosts that the rotation must not wait for."""
+    """Ids of hosts that the rotation must not wait for, in addition to those that earlier commands named."""
 
 
 class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

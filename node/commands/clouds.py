@@ -52,7 +52,10 @@ class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret_hash: bytes
     expires: int
     quiet_ms: int
-    """For how long from now an instance that the provider does not list may still be on its way."""
+    """Grace period, in milliseconds from now, for the new instance to appear in the provider's list of instances.
+
+    Until the period ends, an instance that is missing from the list is assumed to be still under creation.
+    """
 
 
 class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -65,5 +68,8 @@ class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     state: MachineState
     message: str = ""
     quiet_after: int = 0
-    """From when, in epoch milliseconds, an instance that the provider does not list is taken not to exist."""
+    """End of the grace period for the instance to appear in the provider's list, in epoch milliseconds.
+
+    After this time, an instance that is missing from the list is assumed not to exist.
+    """
     instance: MachineInstance | None = None

@@ -24,14 +24,17 @@ class CreateContainer(Command, ContainerConfig, frozen=True, kw_only=True, forbi
 
 
 class Seat(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The address and ports of a sidekick on the host of its primary."""
+    """The overlay address and published ports assigned to one sidekick, which runs on its primary's host."""
 
     address: str | None
     ports: tuple[PortBinding, ...] = ()
 
 
 class Placement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Where a container goes, and its address and ports there; `apply` refuses conflicts with other containers."""
+    """The scheduler's decision for a container: its host, its overlay address and its published ports.
+
+    A command is refused if its placement conflicts with the address or ports of another container.
+    """
 
     host_id: int
     address: str | None
@@ -52,7 +55,10 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     number: int
     placement: Placement
     replaces: int | None = None
-    """Id of the slot's current container, if that is moving off its host; both run until the new one has settled."""
+    """Id of the slot's current container, if the new container replaces it in a move to another host.
+
+    The old container keeps running until the new container has settled.
+    """
     why: str
 
 

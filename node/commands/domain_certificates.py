@@ -60,7 +60,7 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
     name: str
     revision: int
     wait_ms: int
-    """How long no other order may begin."""
+    """Milliseconds for which no other ACME order for this domain may begin."""
     is_checked: bool = True
     """Whether the domain passed its check. After repeated failed checks, an order is tried anyway."""
 

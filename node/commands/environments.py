@@ -67,8 +67,10 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Activate or deactivate an environment; while it is inactive, nothing inside can change and members do not see
-    it."""
+    """Activate or deactivate an environment.
+
+    While the environment is inactive, nothing inside it can change, and its members do not see it.
+    """
 
     SUBMITTED_BY = "user"
 

@@ -84,9 +84,11 @@ class NoteOnsets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record a start of a host's daemon, in order to detect daemons that run from a stale copy of its data.
+    """Record that a host's daemon has started, in order to detect a daemon that runs from a stale copy of the data.
 
-    Refused if `place` has changed and the last recorded start is neither `start` nor in `known`.
+    Each run of a daemon has an id, which both the cluster and the data folder record. A stale copy, such as an old
+    clone of a VM, does not know the host's latest run. The command is therefore refused if the last run that the
+    cluster recorded is neither `start` nor in `known`, unless `place` is the same as in that run.
     """
 
     SUBMITTED_BY = "leader"
@@ -122,7 +124,10 @@ class SetHostState(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Deactivate a host and move its containers to other hosts; on a drained host only the deadline changes."""
+    """Deactivate a host and move its containers to other hosts.
+
+    If the host is already being drained, the command only changes the deadline.
+    """
 
     SUBMITTED_BY = "user"
 
@@ -153,7 +158,11 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record that a user removed a host's volume or abandoned a folder, so it no longer affects placement."""
+    """Remove the volume or bind-mounted folder `name` from the data that the cluster records for a host.
+
+    This is sent when a user removes the volume or gives up the folder. Containers are then no longer placed on that
+    host for the sake of this data.
+    """
 
     SUBMITTED_BY = "user"
 

@@ -138,7 +138,10 @@ class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Add an environment's first key, or a successor because a host that should not have the current key has it."""
+    """Add a new key pair to an environment: either its first key, or a replacement for the current key.
+
+    The key is replaced when a host that should no longer have access holds a copy of it.
+    """
 
     SUBMITTED_BY = "host"
 

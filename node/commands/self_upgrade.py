@@ -40,8 +40,10 @@ class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_field
     node: NodeId
     number: int
     status: Literal["ready", "done", "failed", "manual"]
-    """`ready` means that the release is installed beside the running one, and the host awaits its turn to restart.
+    """The host's progress, which normally goes from `ready` to `done`.
 
+    `ready` means that the new release is installed beside the running one, and the host awaits its turn to restart.
+    `done` means that the host has completed its upgrade, and `failed` that it could not.
     `manual` means that Corral was installed on the host in a way that only a person can upgrade.
     """
     running: str = ""

@@ -18,7 +18,7 @@ UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupg
 class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace a service's containers batch by batch; the old ones are kept, stopped (active → upgrading → upgraded).
 
-    A stopped service takes the new launch config at once, and nothing is kept.
+    If the service is stopped, its launch config is replaced at once, and no old containers are kept for a rollback.
     """
 
     SUBMITTED_BY = "user"

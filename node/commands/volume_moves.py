@@ -40,9 +40,10 @@ class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
     node: NodeId
     uuid: str
     step: Literal["copying", "progress", "stopping", "done", "failed"]
-    """`copying`: data is sent while the containers run. `stopping`: they stop, and the rest is sent.
+    """The step that the move has reached: `copying`, then `stopping`, then `done`; or `failed` before it is done.
 
-    `done` is the point of no return. `progress` keeps the current step and only updates `sent_bytes`.
+    In `copying`, data is sent while the containers run. In `stopping`, the containers stop and the rest is sent.
+    `done` is the point of no return. `progress` is not a step of its own: it only updates `sent_bytes`.
     """
     sent_bytes: int = 0
     error: str = ""

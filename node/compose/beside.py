@@ -76,7 +76,11 @@ class RelativeMount:
     is_written: bool = False
     """Whether any mount of the path is writable, that is, lacks `:ro`."""
     needs_path: bool = False
-    """Whether a copy would not do: the mount is probably written to, is inherited, or has another mount below it."""
+    """Whether the path should stay a real bind mount, because a read-only copy would not work.
+
+    That is so if a container probably writes to the mount, if another container inherits it through `volumes_from`,
+    or if something else is mounted below it.
+    """
     looks_like_file: bool = False
     """Whether the name of the source or a target suggests a file, such as `nginx.conf`."""
     way: Literal["copy", "data", "in place"] = "data"
@@ -86,6 +90,7 @@ class RelativeMount:
     is_running: bool = False
     """Whether the running stack already bind-mounts this host path."""
     has_seed: bool = False
+    """Whether the path has a seed: a secret with the initial contents for the data on the host."""
     secret: str = ""
     """The name of the secret that carries the copy or seed; empty if there is none."""
     value: bytes | None = field(default=None, repr=False)

@@ -22,6 +22,7 @@ MAX_VALUES = 1_000_000
 CHARACTERS_PER_VALUE = 64
 """Number of characters of text that cost as much as one value in the work budget."""
 MAX_WARNINGS = 100
+"""Maximum number of distinct warnings for a project; further warnings are replaced by one note."""
 
 _INVALID_CHARACTER = re.compile("[\0\ud800-\udfff]")
 _WITHOUT_BLANKS = frozenset({"volumes", "volumes_from", "links", "external_links", "depends_on"})
@@ -157,7 +158,7 @@ class Value:
             raise self.error(f"the files expand to more than {reading.budget} values: use fewer aliases, or split them")
 
     def holding(self, text: str | None) -> "Value":
-        """Return a scalar with this text and the same source position; variables in it are not expanded."""
+        """Return a copy of this Value, at the same source position, whose content is the literal `text` (or null)."""
         return replace(self, content=text, is_expanded=True)
 
     def text(self) -> str:

@@ -32,7 +32,7 @@ from node.state.rules.options import is_alias
 CPU_PERIOD = 100_000
 """The CFS period with which `cpus` is converted to a quota, in microseconds; Docker's default."""
 ROLL_BACK_AFTER_MS = 120_000
-"""How long an upgrade's containers may take to run before `failure_action: rollback` rolls it back."""
+"""With `failure_action: rollback`, an upgrade is rolled back if its containers do not run within this time."""
 LEGACY_BATCH_SIZE = 2
 """Default number of containers that are upgraded at a time for files of format 1, as in rancher-compose."""
 _PULLS = ("always", "missing", "if_not_present")
@@ -225,7 +225,10 @@ class ServiceEntry:
     """The NAME in `network_mode: service:NAME` or `container:NAME`, if any."""
 
     def take(self, fields: dict[str, Any], raw: Mapping[str, Value], converters: Converters) -> None:
-        """Convert each key of `raw` that has a converter, and store the result in `fields`."""
+        """Parse the compose keys in `raw` that `converters` knows, and store each result in `fields` by field name.
+
+        `fields` is one of this entry's dicts: `launch`, `service` or `strategy`. Each key's position goes to `places`.
+        """
         for key, value in raw.items():
             if key in converters:
                 name, convert = converters[key]

@@ -18,6 +18,7 @@ MAX_FILES = 1000
 MAX_CHAIN = 128
 """Maximum length of a chain of `include` or `extends`."""
 SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
+"""The top-level keys of a compose file whose named entries are merged across files."""
 
 _REPLACED = frozenset({"command", "entrypoint", "test"})
 _PAIRS = frozenset({"environment", "labels", "sysctls", "depends_on", "networks", "annotations"})
@@ -49,7 +50,11 @@ def top_level(document: Value) -> dict[str, Value]:
 
 
 def is_legacy(entries: Mapping[str, Value]) -> bool:
-    """Whether top-level entries are those of a version 1 file, where a service may be named like a top-level key."""
+    """Return whether the top-level `entries` are in compose format 1, which lists services at the top level.
+
+    A key of the later formats, such as `volumes`, rules format 1 out, unless its value looks like a service: a mapping
+    with `image`, `build` or `scale`.
+    """
     for name in entries.keys() & KEYS["file"].keys() - {".catalog", "catalog"}:
         content = entries[name].content
         if not isinstance(content, dict) or not any(

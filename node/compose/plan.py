@@ -24,7 +24,12 @@ from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 
 Step = Literal["create", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"]
-"""One operation of a plan. `update` changes a secret's value, or service fields that need no new containers.
+"""One operation of a plan, on a service or a secret.
+
+`create` adds a missing service or secret. `update` changes a secret's value, or service fields that need no new
+containers. `upgrade` replaces a service's containers; `confirm` then removes the old containers, and `rollback` brings
+them back. `scale` sets the number of containers, `start` starts a new or stopped service, and `remove` deletes a
+service that the files no longer have.
 
 `link` sets a service's links, and `route` its domains, selectors and load balancer rules.
 """
@@ -85,8 +90,11 @@ class PlanOptions:
     interval_ms: int | None = None
     """The pause between upgrade batches; None uses the files' value."""
     start_stopped: bool = True
+    """Whether existing services that are stopped are started too, and not only new services."""
     upgrade_unhashed: bool = True
-    """Whether a service without a config hash, which was not made from files, counts as changed, as in rancher-compose.
+    """Whether a deployed service without a config hash counts as changed, as it does in rancher-compose.
+
+    Only services that were created from compose files carry such a hash.
     """
     is_atomic: bool = False
     """Whether the caller submits all steps as one atomic command.
@@ -113,7 +121,10 @@ class PlanEntry:
     wanted: ComposeService | None = None
     """The desired service, which the steps apply; None unless the files describe it. `create` includes its links."""
     after: Collection[str] = ()
-    """The services whose steps must finish before this entry's. Secrets, creations and removals precede all others."""
+    """Names of the services whose steps must finish before this entry's steps begin.
+
+    Regardless of this field, secrets are written, and services are created and removed, before any other step runs.
+    """
 
 
 @dataclass(eq=False)
@@ -124,8 +135,10 @@ class PlanError(Exception):
         "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens",
         "no certificate",
     ]  # fmt: skip
-    """What is wrong. `no …` means that this thing is missing; for `no upgrade`, there is none to roll back.
+    """What is wrong.
 
+    `no service`, `no secret`, `no link target` and `no certificate`: the resource `name` does not exist.
+    `no upgrade`: a rollback was requested, but none of the selected services has an upgrade to roll back.
     `removing` and `busy`: the service's state forbids the change. `immutable`: no upgrade can change a differing field.
     `data`: the upgrade would abandon data. `hyphens`: a new name contains `--`.
     """

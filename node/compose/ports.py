@@ -10,7 +10,7 @@ from node.state.resources.ports import LAST_PORT
 from node.state.rules.configs import MAX_PORTS
 
 PORT_WEIGHT = 16
-"""How many YAML values one published port counts as in the parser's limit on a project's size.
+"""The cost of one published port in the parser's size limit for a project, where a plain YAML value costs 1.
 
 Ports are expensive because every Raft replica checks each for conflicts.
 """

@@ -232,7 +232,7 @@ def with_launches(project: Project, change: Callable[[ServiceConfig, LaunchConfi
 
 
 def selector_labels(config: ServiceConfig) -> dict[str, str]:
-    """Return the selectors of a service as the labels that files have for them."""
+    """Return a service's selectors in the form that compose files use: as labels with the keys in SELECTORS."""
     return {label: text for label, name in SELECTORS.items() if (text := getattr(config, name))}
 
 

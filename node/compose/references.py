@@ -23,8 +23,9 @@ def mark_references(
 ) -> None:
     """Store the names of the secrets that each entry refers to in `entry.launch["secret_references"]`.
 
-    References count in the entry's settings, in its `x-corral.secrets` list, and in the secrets and configs that it
-    mounts. `contents` holds the content of those by name; None for an external one.
+    References are searched for in the entry's settings, in its `x-corral.secrets` list, and inside the secrets and
+    configs that the entry mounts. `contents` maps the name of each secret and config to its content, or to None if it
+    is external.
     """
     in_files = {
         name: set(references_in(content.decode(errors="replace")))

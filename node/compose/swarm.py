@@ -19,7 +19,10 @@ from node.compose.syntax import parse_yaml, render_yaml
 EXTERNAL_ID = "io.corral.external_id"
 """The service label that records from which catalog template its stack was deployed."""
 VERSION = "3.8"
-"""The file format version used unless a file names 3.1 or later: the latest that Docker 19.03 supports."""
+"""The default compose format version, which is the latest that Docker 19.03 supports.
+
+A file that declares a version 3.x of at least 3.1 keeps its own version.
+"""
 MAX_FILES = 64
 """Maximum number of env files, secret files and config files that a stack may refer to."""
 

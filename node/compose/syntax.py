@@ -15,8 +15,9 @@ import yaml
 from node.compose.document import CHARACTERS_PER_VALUE, ComposeError, SourceFile, Value, decode, error_at_byte
 
 MAX_DEPTH = 48
+"""Maximum nesting depth of lists and mappings in a compose file."""
 RESET, OVERRIDE = "!reset", "!override"
-"""Tags with which a later file removes or replaces what an earlier one says."""
+"""YAML tags with which a later compose file removes (RESET) or replaces (OVERRIDE) a value of an earlier file."""
 
 _STANDARD = "tag:yaml.org,2002:"
 _TAGS = {None, "!", RESET, OVERRIDE} | {

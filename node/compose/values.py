@@ -12,6 +12,7 @@ from typing import Any
 from node.compose.document import Value
 
 MAX_JSON_DEPTH = 24
+"""Maximum nesting depth of the lists and mappings that `json_value` converts."""
 MAX_COMMAND = 64 * 1024
 """Maximum length of a command given as one string, in characters."""
 
@@ -111,7 +112,7 @@ def file_mode(value: Value) -> int:
 
 
 def one_of(*choices: str) -> Callable[[Value], str]:
-    """Return a converter that takes only these words."""
+    """Return a parser that returns a scalar's text if it is one of `choices`, and raises ComposeError otherwise."""
 
     def choose(value: Value) -> str:
         if not isinstance(value.content, str) or value.text() not in choices:
@@ -126,7 +127,7 @@ def _word(value: Value) -> str:
 
 
 def words(value: Value) -> tuple[str, ...]:
-    """Return a command: a list, or a text that is split as a shell would."""
+    """Parse a command into its arguments. A YAML list is used as it is; a string is split as a shell would."""
     if not isinstance(value.content, str):
         return tuple(map(text, value.items()))
     if len(value.text()) > MAX_COMMAND:

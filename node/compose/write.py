@@ -40,7 +40,10 @@ FIELDS_WITHOUT_KEY = {
     "registry_credential_id": "registryCredentialId",
     "requested_host_id": "requestedHostId",
 }
-"""The launch config fields that compose files cannot express, each with its name in the export's comment on them."""
+"""The launch config fields that compose files cannot express.
+
+If such a field is set, the exported file mentions it in a YAML comment, using the wording that the field maps to here.
+"""
 VERSION_1 = frozenset({
     "cap_add", "cap_drop", "cgroup_parent", "command", "cpu_quota", "cpu_shares", "cpuset", "devices", "dns",
     "dns_search", "domainname", "entrypoint", "environment", "expose", "external_links", "extra_hosts", "hostname",

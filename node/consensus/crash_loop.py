@@ -29,13 +29,14 @@ EMPTY_RECORD = bytes(RECORD_BYTES)
 
 
 class CrashLoopError(CannotRunError):
-    """The daemon cannot run, even read-only: it cannot apply an entry or snapshot, and has no earlier state
-    to serve.
+    """The daemon cannot run at all, not even read-only.
+
+    It cannot apply a log entry or snapshot, and it has no state from before that point to serve.
     """
 
 
 class LastEntry(NamedTuple):
-    """The last entry that this release can apply, and why it cannot go on."""
+    """The index of the last log entry that this release can apply, and why it cannot apply the later entries."""
 
     last: Index
     why: str
@@ -150,7 +151,11 @@ class CrashLoopGuard:
         return (f"THIS HOST IS READ-ONLY: {self.detail}; {effect}; {self.advice}",)
 
     def cut(self, entries: Sequence[Entry]) -> Sequence[Entry]:
-        """Return the prefix of a batch that may be applied now: suspects go one by one, barred entries not at all."""
+        """Return the leading part of the batch `entries` that may be applied now; it may be empty.
+
+        An entry that is suspected of a crash is returned alone, so that another crash identifies it. The result stops
+        before an entry that is barred, or that this release cannot read.
+        """
         if self._stop is not None:
             entries = [entry for entry in entries if entry.index <= self._stop.last]
         suspect = self._suspect

@@ -74,7 +74,10 @@ INPUTS_PER_STEP = 256
 SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
 COPY_RETRY = 1.0
-"""Seconds to pause after the backup that precedes a switch to a new generation has failed."""
+"""Seconds to pause after a failed backup of the old log and state.
+
+A node makes this backup before it switches to a new generation.
+"""
 
 BackUpLog = Callable[[int, SavedState, Snapshot], None]
 """Backs up the old log and state, given the number of the generation that is about to replace them.
@@ -200,8 +203,9 @@ class Consensus(LocalReplica):
         return "disk" if self._disk.reason is not None else self._snapshots.problem
 
     def time_ms(self) -> int:
-        """Return the time in Unix milliseconds: the local clock, which on a leader is checked against the voters'
-        clocks.
+        """Return the cluster's time in Unix milliseconds.
+
+        This is normally the local clock. A leader whose clock is far from the voters' median uses that median instead.
         """
         return self._clocks.time(*self._times())
 
@@ -439,7 +443,11 @@ class Consensus(LocalReplica):
                 return raft
 
     async def linearizable_read(self, timeout: float) -> None:
-        """Return once a read here is linearizable; Unavailable if no majority confirms the leader in time."""
+        """Wait until this node has applied every change that was committed before the call (Raft's ReadIndex).
+
+        A read of the local state is then linearizable. Raises Unavailable if no majority confirms the leader within
+        `timeout` seconds.
+        """
         await self._group.read_index.wait(timeout)
 
     async def transfer_leadership(self, to: NodeId | None = None) -> NodeId:

@@ -37,7 +37,7 @@ class Generation(NamedTuple):
     """One Raft group in the life of a cluster."""
 
     number: int = 0
-    """The index at which its log begins; a later group has a higher one."""
+    """The Raft log index at which this generation's log begins; a later generation has a higher number."""
     founder: NodeId = NodeId("")
     """The node whose recovery started this group; empty for the cluster's first group."""
 
@@ -93,7 +93,10 @@ class GenerationFence:
         self._moving_to, self._last_message_at = to, now
 
     def expire(self, now: float) -> None:
-        """Give up a move if the later group has fallen silent: it may be lost, too."""
+        """Cancel the move to a later generation if its leader has sent nothing for MOVE_TIMEOUT seconds.
+
+        That generation may have been lost too, so this member returns to the generation of its own state.
+        """
         if now - self._last_message_at > MOVE_TIMEOUT:
             self._moving_to = ORIGINAL
 

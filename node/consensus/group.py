@@ -57,8 +57,9 @@ def view_of(raft: Raft, applied: Index, *, stale_since: int | None, snapshot_at:
 def may_speak(node: NodeId, state: State | None, raft: Raft | None) -> bool:
     """Whether a node that shows a certificate of this cluster may take part in Raft.
 
-    Members of the group may, even if their host was removed: they may still have to pass on their vote.  Unknown nodes
-    may while no leader is known here: such a node may have joined, and lead now, while this state was out of date.
+    Every current host is allowed. So is every member of the Raft group, even if its host was removed, because it may
+    still have to hand over its vote. A node that `state` does not know is allowed only while this node knows no leader:
+    it may have joined and become the leader while the local state was out of date.
     """
     if state is None or raft is None or raft.may_belong(node) or node in (raft.leader, raft.parent):
         return True
@@ -115,9 +116,10 @@ class GroupProtocols:
         self.state_check.note_applied()
 
     async def wait_without_vote(self, node: NodeId) -> None:
-        """Wait until the group works without the vote of a removed host, at most VOTE_TIMEOUT seconds.
+        """Wait until the removed host `node` is no longer a voter in the committed Raft configuration.
 
-        A client that is told of the removal may turn that host off and remove the next one.
+        Returns after VOTE_TIMEOUT seconds at the latest. The wait protects the quorum: a client that is told of the
+        removal may at once turn that host off and remove the next host.
         """
         with trio.move_on_after(VOTE_TIMEOUT):
             while (raft := self._context.raft) and (node in raft.config.voters or not raft.is_config_committed):

@@ -8,7 +8,7 @@ MAX_BYTES = 64 * 1024 * 1024
 
 
 class Inbox:
-    """Messages with their senders, oldest first."""
+    """A bounded FIFO queue of received, still encoded Raft messages, each with the id of its sender."""
 
     def __init__(self) -> None:
         self._messages: list[tuple[NodeId, bytes]] = []
@@ -18,7 +18,7 @@ class Inbox:
         return bool(self._messages)
 
     def put(self, sender: NodeId, payload: bytes) -> bool:
-        """Keep a message; return whether there was room for it."""
+        """Append a message to the queue and return True; if the queue is full, drop the message and return False."""
         if len(self._messages) >= MAX_MESSAGES or self._bytes + len(payload) > MAX_BYTES:
             return False
         self._messages.append((sender, payload))

@@ -48,7 +48,10 @@ RETRY_AFTER = 0.5
 SEAL_TIMEOUT = 2.0
 """Seconds that a follower waits for a command that gives a voter its encrypted copy of the CA key."""
 VOTE_LABEL = "corral.vote"
-"""A host's label: `yes` prefers it as a voter, `no` takes its vote as soon as another can have it."""
+"""The host label with which an operator influences the choice of Raft voters.
+
+With `yes`, the host is preferred as a voter. With `no`, it loses its vote as soon as another host can replace it.
+"""
 TRANSFER_RETRY_INTERVAL = 10.0
 """Seconds between a drained leader's attempts to transfer leadership; during each it takes no changes."""
 REMOVAL_GRACE = 1.0
@@ -343,10 +346,11 @@ class LeaderLoop:
 def missed_since(
     peers: Mapping[NodeId, PeerStatus], dead_since: Mapping[NodeId, float], now: float
 ) -> dict[NodeId, float]:
-    """Return the members that count as missing when the group changes, and since when.
+    """Return the members that count as missing for a membership change, each with the trio time since when.
 
-    These are dead hosts and members that have not replied lately: a leader that has just started knows few hosts
-    through gossip.  Silence alone never costs a member its vote, because its time starts again at each call.
+    A dead node has its time from `dead_since`. A peer that has not replied lately is included too, because a new leader
+    knows few hosts through gossip. Such a peer gets the time `now` at each call, so silence alone never lasts long
+    enough to cost it its vote.
     """
     silent = {node for node, peer in peers.items() if peer.match == 0 or now - peer.heard_at >= SILENCE_TIMEOUT}
     return dict.fromkeys(silent, now) | dict(dead_since)

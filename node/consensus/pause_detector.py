@@ -14,10 +14,13 @@ The limit is short, since the timer may have been due just before the end of a l
 
 
 class PauseDetector:
-    """Postpones a late timer, but only once: a host that is always late must be able to lead too."""
+    """Postpones a Raft timer that fires late, so that the leader's messages can be read first.
+
+    Each deadline is postponed only once: a host that is always late must still be able to start an election.
+    """
 
     def __init__(self, grace: float) -> None:
-        """`grace` is how long to wait for the leader after a pause."""
+        """`grace` is how many seconds to wait for the leader after a pause."""
         self._grace = grace
         self._postponed_due = -inf
         """When the timer that was postponed last was due."""
@@ -29,5 +32,5 @@ class PauseDetector:
             self._postponed_due, self._until = due, now + self._grace
 
     def time_of(self, due: float) -> float:
-        """Return when a timer that is due at `due` has to run."""
+        """Return when to run the timer that is due at `due`: after the grace period if postponed, else at `due`."""
         return self._until if due == self._postponed_due else due

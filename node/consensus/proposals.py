@@ -94,7 +94,7 @@ class PendingProposal:
     done: trio.Event = field(default_factory=trio.Event)
     result: Result | None = None
     may_be_logged: bool = False
-    """Whether a copy may be in a log: a leader took one, or may have."""
+    """Whether the proposal may be in a Raft log already: a leader accepted an attempt, or its reply was lost."""
 
     def end(self, result: Result) -> None:
         self.result = result
@@ -103,7 +103,10 @@ class PendingProposal:
 
 @dataclass(slots=True, eq=False)
 class QueuedProposal:
-    """A proposal for this node's core.  Set `refusal` if the core does not take it; then call `settle`."""
+    """A proposal that waits in the queue for this node's Raft core.
+
+    Whoever takes it from the queue calls `settle`, after setting `refusal` if the core has not accepted it.
+    """
 
     proposal: str
     """The proposal's id."""
@@ -125,6 +128,7 @@ class QueuedProposal:
 SUBMIT = Rpc(
     Kind.SUBMIT, Codec[Submit](encode_record, decode_submit), msgpack_codec(SubmitReply), timeout=SUBMIT_TIMEOUT
 )
+"""The RPC with which a node sends a proposal to the leader."""
 
 
 @dataclass(slots=True, eq=False)

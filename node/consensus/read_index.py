@@ -37,6 +37,7 @@ class PendingRead:
 
 
 READ_INDEX = Rpc(Kind.READ_INDEX, EMPTY, Codec(encode_index, decode_index), timeout=REQUEST_TIMEOUT)
+"""The RPC with which a follower asks the leader for its confirmed commit index."""
 
 
 @dataclass(slots=True, eq=False)

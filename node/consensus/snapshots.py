@@ -92,7 +92,7 @@ class Snapshots:
 
     @property
     def is_log_full(self) -> bool:
-        """Whether this node, as the leader, takes only necessary changes."""
+        """Whether the log has reached its size limit; as the leader, this node then refuses non-essential changes."""
         return self._limit.is_reached(self.log_bytes)
 
     def refusals(self, commands: Mapping[str, AnyCommand]) -> dict[str, Refused]:
@@ -103,8 +103,10 @@ class Snapshots:
 
     @property
     def problem(self) -> Problem | None:
-        """`release` if this release cannot read the leader's snapshot, `room` if the disk is too full for one, else
-        None.
+        """What keeps this node from installing or making a snapshot, or None if nothing does.
+
+        `release` means that this release of Corral cannot read the leader's snapshot. `room` means that the disk is too
+        full to write a snapshot.
         """
         if self._is_stuck:
             return "release"

@@ -25,10 +25,15 @@ from protocol.raft.core import Raft
 from protocol.raft.messages import Config, Entry
 
 EVERY_ENTRIES = 4096
+"""The number of new log entries after which the states are compared again."""
 COMPARE_INTERVAL = 60.0
+"""Seconds after which the states are compared again, if the log has any new entry."""
 POLL_INTERVAL = 5.0
+"""Seconds between two checks whether a comparison is due."""
 DIGEST_TIMEOUT = 20.0
+"""Seconds to wait for a member to reach the requested log index and return its digest."""
 LEARNERS_AT_ONCE = 10
+"""The most learners that take their turn in one comparison."""
 MAX_WANTED = 16
 """Maximum number of log indexes with pending digest requests."""
 
@@ -59,6 +64,7 @@ def pick_diverged(digests: Mapping[NodeId, str]) -> tuple[frozenset[NodeId], boo
 
 
 DIGEST = Rpc(Kind.DIGEST, Codec(encode_index, decode_index), BYTES, timeout=DIGEST_TIMEOUT)
+"""The RPC with which the leader asks a member for the digest of its state at a log index."""
 
 
 @dataclass(slots=True, eq=False)

@@ -76,7 +76,11 @@ class StateMachine:
         return self.state
 
     def next_at(self, now_ms: int) -> int:
-        """Return the time for a new entry: never before the last entry's, unless that was wrong."""
+        """Return and record the timestamp for a new log entry, in epoch milliseconds.
+
+        Timestamps do not go backwards, unless the last entry's is so far ahead of `now_ms` that it counts as a clock
+        error.
+        """
         self._last_at = next_time(self._last_at, now_ms)
         return self._last_at
 

@@ -16,6 +16,7 @@ When Corral runs in a container, the path leads through the host's file system: 
 when Docker restarts with live-restore.
 """
 CALL_TIMEOUT = 120
+"""Seconds that the client waits for Docker to respond to a call."""
 
 
 @contextmanager

@@ -33,8 +33,8 @@ def create_container(
 ) -> str:
     """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors.
 
-    `resolv_conf`, if given, is mounted at /etc/resolv.conf. `secrets` provides the secret files to mount. `contents` is
-    told of each new anonymous volume. `balancers` is the parent of the load balancers' configuration folders.
+    `resolv_conf`, if given, is mounted at /etc/resolv.conf. `secrets` provides the secret files to mount. `contents`
+    records the initial files of each new anonymous volume. `balancers` is the parent of the load balancers' folders.
     """
     launch = spec.launch
     fields = msgspec.to_builtins(launch)

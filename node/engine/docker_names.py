@@ -21,7 +21,7 @@ HOST_CONFIG = {
     "securityOpt": "SecurityOpt",
     "volumeDriver": "VolumeDriver",
 }
-"""Fields of Docker's HostConfig."""
+"""Maps the name of a launch config field to the field of Docker's HostConfig that takes the same value."""
 
 NEWER_HOST_CONFIG = {
     "cgroupParent": "CgroupParent",
@@ -61,7 +61,7 @@ CONFIG = {
     "user": ("User", "user"),
     "workingDir": ("WorkingDir", "working_dir"),
 }
-"""Fields of Docker's Config, with the argument of `docker.APIClient.create_container` that sets each."""
+"""Maps the name of a launch config field to (field of Docker's Config, argument of `APIClient.create_container`)."""
 
 NEWER_ARGUMENTS = {"platform": "platform", "stopSignal": "stop_signal", "stopTimeout": "stop_timeout"}
 """More arguments of `create_container`, which `POST scripts/transform` leaves out, too."""

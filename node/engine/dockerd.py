@@ -212,7 +212,10 @@ class DockerEngine:
         return await self._call(lambda client: self._identities.find_build(client, image, platform))
 
     async def verify_origin(self, image: str, login: Login | None = None) -> None:
-        """Ask the registry whether it has this host's build of an image, if the image store does not record that."""
+        """Confirm that this host's copy of `image` came from its registry, and was not built locally.
+
+        The registry is asked only if the origin is not known yet. Raises EngineError if it cannot confirm the image.
+        """
         await self._call(
             lambda client: verify_origin(client, self._identities, self._pulled, image, login),
             limiter=self._registry_calls,
@@ -296,7 +299,7 @@ class DockerEngine:
         self._invalidate(external_id)
 
     async def stop(self, external_id: str, timeout: float) -> None:
-        """Stop a container."""
+        """Stop a container, and kill it if it still runs after `timeout` seconds. A missing container is no error."""
         try:
             if timeout <= LONGEST_STOP_CALL:
                 await self._call(lambda client: client.stop(external_id, math.ceil(timeout)), limiter=self._stops)
@@ -575,9 +578,10 @@ def _fetch_version(url: str) -> Mapping[str, Any]:
 
 
 def choose_api(response: Mapping[str, Any]) -> str:
-    """Return the newest version of the API that both the engine and the client library know.
+    """Return the Docker API version to use, given the engine's `response` to `GET /version`.
 
-    An engine that knows only newer ones gets its oldest: what Corral uses has hardly changed since 1.24.
+    This is the newest version that both the engine and the client library support. If they have none in common because
+    the engine is too new, it is the engine's oldest version: what Corral uses has hardly changed since 1.24.
     """
     newest = min(str(response["ApiVersion"]), DEFAULT_DOCKER_API_VERSION, key=_parts)
     return max(newest, str(response.get("MinAPIVersion") or newest), key=_parts)

@@ -168,10 +168,11 @@ def export_image(client: docker.APIClient, engine_id: str) -> Iterator[tarfile.T
 
 
 def find_config(manifest: bytes, paths: Collection[str]) -> str:
-    """Return the path of the configuration in an archive with this manifest.json; EngineError if a file is missing.
+    """Return the path of the image's configuration file in an archive of `docker save`.
 
-    The containerd store does not download a layer that it has unpacked before from another compression.  It then
-    leaves files out of the image's archive, and reports no error.
+    `manifest` is the content of the archive's manifest.json, and `paths` lists the archive's files. Raises EngineError
+    if the configuration or a layer is missing. That happens with the containerd store: it does not download a layer
+    that it has unpacked before from another compression, and then silently leaves the layer out of the archive.
     """
     with suppress(LookupError, TypeError, ValueError):
         image = json.loads(manifest)[0]

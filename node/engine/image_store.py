@@ -225,7 +225,7 @@ def _registry_config(logins: Mapping[str, Login]) -> dict[str, dict[str, str]]:
 
 
 def client_logins(logins: Mapping[str, Login]) -> dict[str, dict[str, str]]:
-    """Return logins as the `auths` in the settings of Docker's program."""
+    """Convert `logins`, given by registry address, to the `auths` object of the Docker CLI's config.json."""
     return {key: {"auth": _basic(**each)} for key, each in _registry_config(logins).items()}
 
 

@@ -48,7 +48,11 @@ def parse_created_container(row: Mapping[str, Any]) -> EngineContainer:
 
 
 def is_in_state(known: EngineContainer, state: str) -> bool:
-    """Return whether what we know of a container is still true, now that Docker lists it with `state`."""
+    """Return whether the cached inspection `known` is still valid, given the `state` in Docker's container list.
+
+    An inspection whose health was inferred (see `read_health`) is never valid, so that the container is inspected
+    again.
+    """
     is_same = (known.status, known.is_paused) == (_STATUS.get(state, "exited"), state == "paused")
     return is_same and not known.is_health_inferred
 

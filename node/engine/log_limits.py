@@ -13,7 +13,9 @@ from msgspec.structs import replace
 from node.ports import ContainerSpec
 
 UNLIMITED_DRIVER = "json-file"
+"""Docker's default log driver, which does not rotate logs unless it has the option `max-size`."""
 LIMITS = {"max-size": "20m", "max-file": "3"}
+"""The log options that Corral adds: at most three files of 20 MB for each container."""
 PROBE = "corral-log-probe"
 """The name of the temporary container that is created, but never started, to read Docker's default log settings."""
 
@@ -29,8 +31,10 @@ class LogLimits:
         self._lock = threading.Lock()
 
     def apply(self, client: docker.APIClient, spec: ContainerSpec) -> ContainerSpec:
-        """Return `spec` with LIMITS, unless it or Docker's defaults set a limit; blocks, and raises the client's
-        errors.
+        """Return `spec` with LIMITS added to its log options, if the container's log would otherwise be unbounded.
+
+        `spec` is returned unchanged if the container uses a driver other than UNLIMITED_DRIVER, or if `spec` or
+        Docker's defaults set `max-size`. Blocks, and raises the client's errors.
         """
         launch = spec.launch
         if (launch.log_driver or UNLIMITED_DRIVER) != UNLIMITED_DRIVER or "max-size" in launch.log_options:

@@ -64,7 +64,7 @@ def first_digest(text: str) -> str:
 
 
 def build_with(digest: str) -> ImageBuild:
-    """Return the build that has this digest."""
+    """Return a fake image build that has this registry digest, and an id derived from the digest."""
     return ImageBuild(id=first_digest(digest), digest=digest)
 
 
@@ -82,7 +82,9 @@ class MemoryEngine:
 
     now_ms: Callable[[], int]
     images: Collection[str] | None = None
+    """The names of the images on this host. None means that every image is present and can be pulled."""
     pullable: set[str] = field(default_factory=set)
+    """The names of the images that can be pulled; ignored if `images` is None."""
     is_up: bool = True
     pushed: dict[str, str] = field(default_factory=dict)
     """The registry's digest for each tag that was pushed again; other tags have their `first_digest`."""
@@ -103,7 +105,7 @@ class MemoryEngine:
     named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
     """The named volumes, and the anonymous ones that have outlived a container."""
     volumes: dict[str, set[str]] = field(default_factory=dict)
-    """Anonymous volume, or one that has moved here → the files that were written to it."""
+    """The paths of the files written to each anonymous volume or volume moved from another host, by volume name."""
     volume_makers: dict[str, str] = field(default_factory=dict)
     """The uuid of the move between hosts that created a volume, by volume name."""
     local_images: MemoryImages = field(init=False)

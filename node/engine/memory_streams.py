@@ -217,7 +217,10 @@ class MemoryServer:
 async def read_log(
     log: MemoryLog, number: int, first: tuple[LogLine, ...], *, should_follow: Callable[[], bool]
 ) -> AsyncGenerator[tuple[LogLine, ...], None]:
-    """Yield `first`, then the lines after line `number`, while the container runs."""
+    """Yield batches of log lines: the lines in `first`, and then the lines of `log` after line number `number`.
+
+    At the end of the log, this waits for more lines as long as `should_follow` returns True.
+    """
     lines = first
     while True:
         for at in range(0, len(lines), LINES_AT_ONCE):

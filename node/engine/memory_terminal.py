@@ -15,9 +15,7 @@ _SHELLS = frozenset({"sh", "/bin/sh", "bash", "/bin/bash"})
 
 
 def is_interactive(command: Sequence[str]) -> bool:
-    """Whether `command` starts an interactive shell: a bare `sh` or `bash`, or one whose `-c` script
-    contains `exec`.
-    """
+    """Whether `command` starts an interactive shell: `sh` or `bash`, bare or with a `-c` script that has `exec`."""
     name, *words = command
     return name in _SHELLS and (not words or (words[0] == "-c" and "exec " in words[1]))
 

@@ -74,6 +74,7 @@ sync -f /data/*
 """
 
 DockerCall = Callable[[Callable[[docker.APIClient], Any]], Awaitable[Any]]
+"""Runs a function with a Docker client in a worker thread, and returns the function's result."""
 
 
 class RsyncCopier:
@@ -103,10 +104,11 @@ class RsyncCopier:
         await self._call(make)
 
     async def discard(self, uuid: str, volumes: Sequence[str]) -> None:
-        """Delete the listed volumes that the move `uuid` created, unless `tidy` has already cleaned up after it.
+        """Undo the move `uuid` on its target host: delete those of `volumes` that the move created.
 
-        In that case the move was completed and the state was since restored from a backup: the volumes have the latest
-        data.
+        Does nothing if `tidy` has already deleted the move's work folder. Then the move was completed, and only looks
+        unfinished because the cluster state was restored from a backup. Its volumes have the latest data, and must
+        stay.
         """
 
         def remove(client: docker.APIClient) -> None:

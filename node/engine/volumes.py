@@ -16,7 +16,7 @@ from node.model import LaunchConfig, VolumeOptions
 from node.ports import EngineError, EngineVolume
 
 OWNER_LABEL = "io.corral.cluster"
-"""Label with the id of the cluster that created a plain volume or a container.  Other volumes are not pruned."""
+"""The Docker label with the id of the cluster that created a container, or a local volume without options."""
 OPTIONS_LABEL = "io.corral.volume.options"
 """The label of volumes that were created with options, and so may expose any folder of the host.
 

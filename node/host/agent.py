@@ -72,9 +72,11 @@ from node.state.rules.privileges import requests_api_key
 from protocol.ids import NodeId
 
 DEBOUNCE_DELAY = 0.005
+"""Seconds to wait after a wake-up, so that one round handles a burst of changes."""
 MIN_ROUND_INTERVAL = 0.02
-"""The shortest time between two rounds."""
+"""The shortest time between two rounds, in seconds."""
 MAX_ROUND_INTERVAL = 30.0
+"""Seconds until the next round if nothing wakes the agent and no step is scheduled."""
 ENGINE_RETRY = 2.0
 """Seconds until the next round after an error of the engine."""
 CATCH_UP_TIMEOUT = 15.0
@@ -85,10 +87,11 @@ After that the host acts on the state it has, because the cluster may have no qu
 CATCH_UP_WITH_LEADER = 120.0
 """Replaces CATCH_UP_TIMEOUT while there is a leader: the latest state will arrive, unless it cannot be stored."""
 CATCH_UP_POLL = 0.25
+"""Seconds between two rounds while this host waits to catch up with the cluster state."""
 MIN_IMAGE_CHECK_INTERVAL = 0.5
-"""The shortest time between two searches for images that have arrived without a pull."""
+"""The shortest time between two searches for images that have arrived without a pull, in seconds."""
 MAX_PARALLEL_STEPS = 6
-"""More parallel steps make an engine slower."""
+"""The most container steps that run at once, not counting slow ones such as pulls. More would slow Docker down."""
 REMOVE_TIMEOUT = 5.0
 """The default stop timeout for containers in `remove_all`, in seconds."""
 REMOVE_ROUNDS = 3

@@ -18,7 +18,9 @@ from node.runtime.slices import in_slices
 from protocol.ids import NodeId
 
 SPACE_CHECK_INTERVAL = 10.0
+"""Seconds between two measurements of the free disk space."""
 IMAGE_CLEANUP_INTERVAL = 300.0
+"""Seconds between two searches for unused images."""
 
 log = logging.getLogger("corral.images")
 

@@ -29,7 +29,7 @@ LISTING_TIMEOUT = 45.0
 Some Docker bugs block only that call.
 """
 RULES_CHECK_INTERVAL = 15.0
-"""How often to look for Docker's firewall rules, which takes two processes."""
+"""Seconds between two checks that Docker's firewall rules exist. Each check starts two subprocesses."""
 RULES_RECHECK_DELAY = 2.0
 """Seconds before missing rules are checked again: a Docker that has just started has not created them yet."""
 

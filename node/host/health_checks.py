@@ -58,7 +58,10 @@ async def check_health(address: str, check: HealthCheck, dial: Dial = dial_loopb
 
 
 async def check_health_in_memory(address: str, check: HealthCheck) -> str | None:
-    """Check health for `--engine memory`, whose containers count as accepting connections and answering no request."""
+    """Simulate `check_health` for the fake containers of `--engine memory`.
+
+    A TCP check passes without a connection. An HTTP check, or any check of a loopback address, is really run.
+    """
     if check.request_line or ip_address(address).is_loopback:
         return await check_health(address, check, dial_loopback)
     await trio.lowlevel.checkpoint()

@@ -19,6 +19,7 @@ from node.runtime.wakeup import Wakeup
 from node.store.identity import Identity
 
 REPORT_INTERVAL = 300.0
+"""The longest time between two comparisons of this host's facts with its row, in seconds."""
 REPORT_RETRY = 1.0
 """Seconds before a failed report is retried."""
 CURRENT_POLL = 0.1

@@ -27,8 +27,10 @@ get access to the host and a join token.
 """
 DOCKER_SOCKET = "/var/run/docker.sock"
 CAPABILITIES = ("NET_ADMIN", "SYS_ADMIN", "SYS_PTRACE")
-"""Needed, in this order, for the overlay, for DNS queries from a container's network, and to read host files and
-processes.
+"""The Linux capabilities that Corral's container needs.
+
+NET_ADMIN is for the overlay network, SYS_ADMIN for DNS queries from inside a container's network namespace, and
+SYS_PTRACE for reading the host's files and processes.
 """
 HOST_PROGRAMS = ("iptables", "firewall-cmd")
 """Programs that must be run from the host to act on its firewall rules: iptables, for example, has two backends."""
@@ -56,7 +58,10 @@ def on_host(path: Path | str, root: Path = HOST_ROOT) -> Path:
 
 
 def link_host_programs() -> None:
-    """Put those of HOST_PROGRAMS that the host has on the PATH of this container; raises OSError."""
+    """Make the host's firewall programs (HOST_PROGRAMS) callable in this container. Raises OSError.
+
+    Each program that the host has and the container lacks becomes a symlink to the image's wrapper `on-host`.
+    """
     folders = [on_host(f"{top}/{kind}") for top in ("/usr/local", "/usr", "") for kind in ("sbin", "bin")]
     for name in HOST_PROGRAMS:
         if shutil.which(name) is None and any(os.path.lexists(folder / name) for folder in folders):

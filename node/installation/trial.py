@@ -28,6 +28,7 @@ TRIAL_TIMEOUT = 180.0
 Well below systemd's WatchdogSec, as nothing feeds the watchdog meanwhile.
 """
 STOP_TIMEOUT = 10.0
+"""Seconds between SIGTERM and SIGKILL when the trial daemon is stopped."""
 MAX_LOG_BYTES = 65536
 """How much of the end of the trial daemon's log is read. The log itself is not limited."""
 _POLL = 0.1

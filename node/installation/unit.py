@@ -102,7 +102,10 @@ def identity_of(unit: str) -> Path | None:
 
 
 def options_of(unit: str) -> list[str]:
-    """Return the words after `start` in a unit's command; ValueError if a quote is not closed."""
+    """Return the arguments after `start` in the ExecStart line of `unit`, which is the text of a unit file.
+
+    Raises ValueError if a quote is not closed.
+    """
     line = next((each for each in unit.splitlines() if each.startswith("ExecStart=")), "")
     words = shlex.split(line.replace("%%", "%").replace("$$", "$"))
     return words[words.index("start") + 1 :] if "start" in words else []

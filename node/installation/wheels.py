@@ -84,9 +84,10 @@ def digests() -> tuple[str, str]:
 
 
 def pack_dependencies(environment: Path | None = None) -> Iterator[tuple[str, bytes]]:
-    """Yield file name and content of a wheel for each package that Corral needs in an environment, by default this one.
+    """Rebuild a wheel for each installed dependency of Corral, and yield its file name and content.
 
-    Each has the tags of the wheel that it came from, so pip takes it only where platform and Python match.
+    `environment` is the virtual environment to read; by default, that of this process. Each wheel keeps the tags of the
+    original, so pip installs it only where the platform and the Python version match.
     """
     path = sys.path if environment is None else [str(each) for each in environment.glob("lib/python*/site-packages")]
     needed: dict[str, Distribution] = {}

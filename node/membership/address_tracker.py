@@ -17,6 +17,7 @@ from node.store.identity import MAX_SEEDS, Identity
 SEEDS_SAVE_INTERVAL = 30.0
 """Seconds between two updates of the saved addresses of other hosts."""
 ADDRESS_CHECK_INTERVAL = 5.0
+"""Seconds between two checks whether this host's own address has changed."""
 
 log = logging.getLogger("corral.addresses")
 

@@ -70,6 +70,7 @@ PROBE_SECONDS = 30.0
 """Seconds for which this node answers a joining host's network probes."""
 MAX_JOINS_AT_ONCE = 4
 FORWARD_TIMEOUT = 15.0
+"""Seconds that a member waits for the leader's reply to a forwarded join request."""
 MAX_ENDPOINTS = 64
 """The most member addresses that a joining host is given."""
 ROLE = "host"
@@ -182,7 +183,7 @@ class Admission:
         return encode_join(PreflightReply(self.identity.name, findings, self.overlay_port))
 
     async def answer_join(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Forward a new host's request to the leader."""
+        """Handle a new host's join request: admit the host if this node leads, or else forward it to the leader."""
         if self.consensus.is_leader:
             return await self.answer_admit(caller, payload)
         leader = self.consensus.raft.leader

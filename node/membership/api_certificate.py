@@ -44,6 +44,7 @@ from protocol.pki import (
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """For TLS 1.2: forward secrecy and authenticated encryption, which all clients of the last ten years support."""
 CHECK_INTERVAL = 3600.0
+"""The longest time between two checks whether the certificate is due for renewal, in seconds."""
 RETRY = 60.0
 """Seconds before a failed renewal is retried."""
 FIRST_RETRY = 1.0
@@ -83,7 +84,7 @@ class ActiveCertificate:
     context: ssl.SSLContext | None = None
     certificate: Certificate | None = None
     problem: str = ""
-    """Why a newer certificate is missing."""
+    """Why the latest attempt to renew or reload the certificate failed; empty if it succeeded."""
     _is_available: trio.Event = field(default_factory=trio.Event)
     _warn_again_at: float = 0.0
 
@@ -123,7 +124,10 @@ class ActiveCertificate:
 
 @dataclass(slots=True, eq=False)
 class ClusterCertificateSource:
-    """Gets certificates from the cluster's CA: at two thirds of their lifetime, and when the host's names change."""
+    """Gets the API's certificate from the cluster's CA, and renews it.
+
+    A renewal is due after two thirds of the certificate's lifetime, and when the host's names or the signing CA change.
+    """
 
     file: Path
     """Where the key and certificate chain are saved, as PEM."""
@@ -168,7 +172,7 @@ class ClusterCertificateSource:
 
     @property
     def has_old_ca(self) -> bool:
-        """Whether the certificate is of a CA that signs no more."""
+        """Whether the certificate in use was issued by a CA other than the cluster's current signing CA."""
         current = self.shown.certificate
         return current is not None and not is_issued_by(current, certificate_from_pem(self.ca_pem().encode()))
 

@@ -39,7 +39,9 @@ from protocol.pki import (
 from protocol.readmission import ReadmitReply
 
 CHECK_INTERVAL = 3600.0
+"""Seconds between two checks whether the certificate is due for renewal."""
 RENEW_RETRY = 60.0
+"""Seconds before a failed renewal is retried."""
 WARN_INTERVAL = DAY_SECONDS
 
 log = logging.getLogger("corral.certificate")
@@ -68,7 +70,7 @@ class CertificateRenewal:
         return certificate_from_pem(self.identity.current.certificate_pem.encode())
 
     def is_trusted(self, certificate: Certificate) -> bool:
-        """Whether a CA that this host trusts has signed it."""
+        """Whether `certificate` was signed by a CA that this host trusts."""
         return any(is_issued_by(certificate, ca) for ca in certificates_from_pem(self.identity.current.ca_pem))
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -115,9 +117,11 @@ class CertificateRenewal:
             await self._save(ca_pem)
 
     async def take_readmission(self, reply: ReadmitReply, ca_pem: str) -> None:
-        """Install the certificate in `reply`, and trust only its issuer, which must be among the CAs in `ca_pem`.
+        """Apply the leader's `reply` to this host's readmission request. `ca_pem` has the CAs that verified the peer.
 
-        If the reply says that this host's certificate is still valid, only add `ca_pem` to the trusted CAs.
+        If the reply has a new certificate, install it. Its issuer must be in `ca_pem`, and becomes the only trusted CA.
+
+        If the reply says that the current certificate is still valid, keep it, and add `ca_pem` to the trusted CAs.
         """
         async with self._changing:
             if reply.verdict == "valid":

@@ -37,9 +37,13 @@ from protocol.join import Finding
 from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
+"""Seconds to wait for other hosts to reply to a claim."""
 MAX_QUERIED_HOSTS = 16
+"""The most other hosts that a claim is sent to at once; voters come first."""
 RETRY_AFTER = 2.0
+"""Seconds before an undecided claim is sent again."""
 CHECK_INTERVAL = 30.0
+"""The longest time between two checks that the cluster state still names this run of the daemon, in seconds."""
 COPY_ALARM_SECONDS = 600.0
 """Seconds for which the alarm about a clone of this host lasts after the clone's latest attempt to start."""
 HARDWARE_ID, SYSTEM_ID = Path("/sys/class/dmi/id/product_uuid"), Path("/etc/machine-id")
@@ -157,7 +161,10 @@ class Claims:
         return "copy" if self.alarms else None
 
     async def claim_at_startup(self) -> None:
-        """Return once this node may take part in the cluster; CannotRunError if another machine is this host."""
+        """Send this daemon's claim to the other hosts, and return once this node may take part in the cluster.
+
+        Raises CannotRunError if the claim is refused, because another machine already has this host's identity.
+        """
         is_waiting = False
         while (host := self._row()) is not None:
             starts = read_starts(self.path)

@@ -61,7 +61,11 @@ class Fence:
 
     @property
     def is_fenced(self) -> bool:
-        """Whether this host must run no containers.  That ends if a restored cluster takes the host back."""
+        """Whether this host is fenced, and so must not run any containers.
+
+        The fence ends when this host joins another generation of the Raft group, as when a cluster that was restored
+        from a backup takes the host back.
+        """
         return self._record is not None and self._record.generation == self._generation()
 
     def note_refusal(self, why: str) -> None:

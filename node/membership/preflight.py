@@ -36,7 +36,10 @@ DISK_WARN_BYTES = 512 * 2**20
 MIN_PATH_MTU = 1280
 DOCKER_TIMEOUT = 5.0
 ALARM_DAYS = 14
-"""Certificates are renewed 30 days before they expire; fewer than these days left means that renewal fails."""
+"""Days before a certificate's expiry at which warnings begin.
+
+Renewal is due 30 days before the expiry, so by this time it must have been failing.
+"""
 DAY_SECONDS = 86400.0
 ORCHESTRATION = "orchestration"
 """Name of the finding that tells a joining host its environment's orchestrator, unless that is Cattle."""
@@ -203,7 +206,10 @@ def _explain_bind_error(error: OSError, kind: str, address: str, port: int, opti
 
 
 def check_certificate(certificate: "Certificate", now: float) -> Finding:
-    """Warn of a certificate that expires soon, since its renewal must have failed; without one, no member connects."""
+    """Return a finding on this host's peer certificate: a warning within ALARM_DAYS of expiry, a failure after it.
+
+    `now` is in epoch seconds. No member accepts connections from a host whose certificate has expired.
+    """
     until = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
     days = (certificate.not_valid_after_utc.timestamp() - now) / DAY_SECONDS
     if days > ALARM_DAYS:
@@ -341,7 +347,10 @@ def check_path_mtu(me: str, other: str, found: int | None, wanted: int) -> Findi
 
 
 def merge_directions(there: Iterable[Finding], back: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Merge the findings of both directions: one line if both are ok, otherwise one for each."""
+    """Merge the findings of probing from host A to host B (`there`) with those from B to A (`back`).
+
+    A check that is ok in both directions becomes one finding. All other findings are kept as they are.
+    """
     rest = list(back)
     merged: list[Finding] = []
     for one in there:

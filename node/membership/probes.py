@@ -326,7 +326,7 @@ class ProbeService:
         self._asked = trio.Event()
 
     def expect(self, key: bytes, seconds: float = ANSWER_FOR_SECONDS) -> bool:
-        """Answer probes with `key` for some seconds; return False if too many rounds are running."""
+        """Answer probes that carry `key` for the next `seconds`; return False if too many keys are in use already."""
         now = trio.current_time()
         if not self.keys.expect(key, now, now + seconds):
             return False

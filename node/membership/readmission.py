@@ -41,6 +41,7 @@ Connect = Callable[[Sequence[Endpoint], str], Awaitable[AnonymousConnection]]
 NO_LEADER_GRACE = 3.0
 """Seconds without a leader before a host looks for the reason."""
 REQUEST_INTERVAL = 5.0
+"""Seconds between two rounds of readmission requests while this host has no leader."""
 REQUEST_TIMEOUT = 10.0
 REQUEST_ALARM_SECONDS = 60.0
 """How long a member shows an alarm after a host's latest readmission request."""
@@ -58,6 +59,7 @@ READMIT = Rpc(
     timeout=REQUEST_TIMEOUT,
     senders=Senders.HOSTS_AND_STRANGERS,
 )
+"""The RPC with which a host that has no valid certificate asks for a new one."""
 
 
 @dataclass(slots=True, eq=False)

@@ -53,7 +53,7 @@ FOLLOW_TIMEOUT, FOLLOW_POLL = 10.0, 0.02
 MAX_REFERRALS = 3
 """The most hosts that are asked in turn for a plan, when each refers to another with a more complete log."""
 CHANGED = "the hosts or their logs have changed meanwhile, and nothing was done: run `node recover` again"
-"""The refusal message for a plan that is out of date."""
+"""The refusal message for a recovery plan that is out of date."""
 
 log = logging.getLogger("corral.recovery")
 
@@ -62,7 +62,7 @@ class RecoveryRequest(msgspec.Struct, frozen=True):
     """Requests that a host plan a recovery from its own log, or execute it."""
 
     give_up: Voters | None = None
-    """The voters that a person has agreed to give up; None: change nothing."""
+    """The lost voters that the operator has agreed to expel. With None, the host only plans the recovery."""
 
 
 class RecoveryReply(msgspec.Struct, frozen=True):
@@ -120,7 +120,7 @@ class Recoverer:
         return Part("recovery", handlers=handlers)
 
     async def plan(self) -> RecoveryPlan:
-        """Return what a recovery would do now; RefusedError if there must be none."""
+        """Return what a recovery would do now, without changing anything; RefusedError if a recovery is not allowed."""
         answer = RecoveryReply(ask=self.me)
         for _ in range(MAX_REFERRALS):
             if answer.ask is not None:

@@ -47,8 +47,9 @@ class ToldProblem(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     item: AlertItem
     ended: int | None = None
+    """When the problem ended; None while it lasts."""
     is_flapping: bool = False
-    """Whether it has come back soon after its end."""
+    """Whether the problem came back soon after it had ended."""
 
 
 class ReceiverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -64,8 +65,10 @@ class ReceiverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     is_by_admin: bool = False
     """Whether an administrator configured the receiver.  Only then is its address unrestricted."""
     secret: SealedSecret | None = None
-    """A node.capabilities.alerts.destination.Destination, sealed to the cluster's key: any host may be the one that
-    has to send."""
+    """The receiver's URL and login, as an encrypted node.capabilities.alerts.destination.Destination.
+
+    It is sealed to the cluster's key, because any host may have to send an alert.
+    """
 
 
 class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -9,6 +9,14 @@ from node.model.secret_purposes import cloud_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
 
 MachineState = Literal["creating", "bootstrapping", "active", "error", "removing", "removed"]
+"""The life cycle of a cloud machine, which normally goes from `creating` through `bootstrapping` to `active`.
+
+- `creating`: the provider has not reported an instance yet.
+- `bootstrapping`: the instance exists, and has yet to join the cluster.
+- `active`: the instance has joined as a host.
+- `error`: there is no instance, it did not join in time, or its host is gone; see `CloudMachine.message`.
+- `removing`, then `removed`: the machine's resources at the provider are being destroyed, and then are gone.
+"""
 
 
 class MachineSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -51,7 +59,10 @@ class CloudMachine(Row, MachineSpec, frozen=True, kw_only=True, forbid_unknown_f
     state: MachineState = "creating"
     message: str = ""
     asked: int | None = None
-    """When a leader claimed the only permitted call of the provider's `create`, in epoch milliseconds; None before."""
+    """When the leader recorded that it is about to create the instance, in epoch milliseconds; None until then.
+
+    The provider's `create` is called at most once for a machine, so no leader repeats the call once this is set.
+    """
     quiet_after: int = 0
     """From when, in epoch milliseconds, an empty instance list at the provider proves that no instance exists.
 

@@ -20,7 +20,7 @@ MAX_PROBLEM_KEY = 64
 class ClusterRecovery(
     msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
 ):
-    """The latest time that a new Raft group was formed, after a lost majority or from a backup."""
+    """The record of the latest recovery, which formed a new Raft group after a quorum loss or from a backup."""
 
     generation: int
     """The index at which the group's log begins."""
@@ -69,12 +69,13 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
 
     @property
     def is_paused(self) -> bool:
-        """Whether containers must stay as they are, because the state is that of a backup."""
+        """Whether the cluster was restored from a backup and not resumed yet. Meanwhile no container is changed."""
         return self.restore is not None and self.restore.is_paused
 
     @property
     def is_level_held(self) -> bool:
-        """Whether the feature level (the features in use) must not rise, because an upgrade may still be
-        rolled back.
+        """Whether the feature level must not rise, because an upgrade of Corral may still be rolled back.
+
+        The feature level is the number that says which commands and fields of the state the cluster uses.
         """
         return self.upgrade is not None and self.upgrade.is_open

@@ -29,6 +29,14 @@ QuiesceReason = Literal["", "backup", "restore"]
 """The operation on a container's volumes for which its host has paused or stopped it; empty if there is none."""
 
 ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "error", "gone"]
+"""A container's status on its host. The usual order is `none`, `pulling`, `created`, `running`, `exited`, `gone`.
+
+- `none`: the container does not exist in Docker yet.
+- `pulling`: the host is getting the container's image.
+- `created`, `running`, `exited`: the container exists, and has this status in Docker.
+- `error`: the host has failed to create the container, or to start it for the first time.
+- `gone`: the container was to be removed, and the host has removed it, or failed repeatedly after it had stopped.
+"""
 
 
 class ContainerStatus(
@@ -62,13 +70,16 @@ class ContainerStatus(
     anonymous_volumes: dict[str, str] = {}
     """Its anonymous volumes that hold data: path in the container → volume name."""
     host_volume: str = ""
-    """One of its volumes that has options or another driver than `local`, and so may lead to any folder of the host."""
+    """The name of one of the container's volumes that may expose any folder of the host; empty if there is none.
+
+    That applies to a volume with options, or with a driver other than `local`.
+    """
     quiesced_for: Annotated[QuiesceReason, Since(5)] = ""
     """Set while its host pauses or stops it on purpose, which then counts as no failure."""
 
     @property
     def has_only_exited(self) -> bool:
-        """Whether it has exited, and its host knows nothing that keeps it from starting again."""
+        """Whether the container has exited, and its host's last step for it, such as a restart, did not fail."""
         return self.status == "exited" and not self.step_failed
 
 

@@ -13,12 +13,15 @@ SYSTEM_STACK = "kubernetes"
 ControlStep = Literal["founding", "learning", "started", "voting", "member", "gone"]
 """How far a host has come in joining or leaving the control plane.
 
-`founding`: the host starts the first etcd member.
-`learning`: an existing etcd expects the host as a learner.
-`started`: the host's etcd has data.
-`voting`: etcd votes while the other programs start, also in an upgrade.
-`member`: the host has fully joined.
-`gone`: etcd has removed the host, which has yet to delete its data.
+The first host begins at `founding`, and every later host at `learning`. Both then go through `started` and `voting` to
+`member`. An upgrade takes a `member` back to `voting` for a while. Any step can be followed by `gone`.
+
+- `founding`: the host is to start the first member of a new etcd cluster.
+- `learning`: the existing etcd cluster has added the host as a learner (a non-voting member), and waits for it.
+- `started`: the host's etcd has started and has data on disk, but is not yet known to vote.
+- `voting`: the host's etcd votes, and the other Kubernetes components on the host are starting.
+- `member`: etcd and the other components run, and the host's API server has become ready.
+- `gone`: etcd has removed the host. The host deletes its etcd data, and then its entry is dropped.
 """
 
 
@@ -62,13 +65,13 @@ class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     environment_id: int
     secret: SealedSecret | None = None
-    """The authorities and keys; None: the last host that could read them has left."""
+    """The encrypted CAs and keys of Kubernetes; None if the last host that could decrypt them has left."""
     hosts: tuple[ControlHost, ...] = ()
     """Empty only while there has never been an etcd with data."""
     revision: int = 0
     """Counts the changes of `hosts`."""
     recovery: EtcdRecovery | None = None
-    """The latest one."""
+    """The latest request to recover etcd; None if there has been none."""
 
     @property
     def epoch(self) -> int:

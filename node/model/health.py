@@ -8,8 +8,10 @@ INTERVAL, RESPONSE_TIMEOUT, REINITIALIZING_TIMEOUT = 2000, 2000, 60_000
 """Defaults for a health check, in milliseconds, as in Rancher."""
 
 HealthStrategy = Literal["none", "recreate", "recreateOnQuorum"]
-"""What to do with a service's unhealthy container: nothing, replace it, or replace it only if enough others are
-healthy.
+"""What to do with an unhealthy container of a service.
+
+`none` leaves the container alone, and `recreate` replaces it. `recreateOnQuorum` replaces it only if enough other
+containers of the service are healthy; see `Quorum`.
 """
 
 

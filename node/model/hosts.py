@@ -51,9 +51,13 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
 
 
 EngineProblem = Literal["", "down", "hangs", "no-rules"]
-"""What keeps a host's Docker from running containers; node.plan.engine_health has the texts."""
+"""What keeps a host's Docker from running containers; empty if nothing does.
+
+`down` means that Docker cannot be reached, `hangs` that it does not respond in time, and `no-rules` that its firewall
+rules are missing. node.plan.engine_health has the messages for users.
+"""
 SILENT_ENGINE: frozenset[EngineProblem] = frozenset({"down", "hangs"})
-"""Problems with which Docker starts and stops nothing; containers that run may go on."""
+"""The problems in which Docker does not respond. It then starts and stops nothing, but containers may keep running."""
 
 
 class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -70,7 +74,9 @@ class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
 
 
 MAX_HOST_ALARMS = 16
+"""The most alarms that one host may report."""
 MAX_ALARM_TEXT = 600
+"""The longest text of an alarm, in characters."""
 
 
 class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -146,7 +152,10 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     @property
     def is_placeholder(self) -> bool:
-        """Whether the row only stands for the data on a host that a recovery or a restore has given up."""
+        """Whether this row is only a placeholder for a host that was lost in a cluster recovery or a restore.
+
+        No daemon belongs to such a row. It records which data was on the lost host.
+        """
         return self.removed is None and not self.address and not self.up
 
     @property

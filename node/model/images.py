@@ -28,9 +28,10 @@ _OFFICIAL_DOCKER_IMAGE = re.compile(r"docker:(?:[0-9]+|cli|dind|git|latest|rc|st
 
 
 def with_current_example(message: str) -> str:
-    """Return the message of a refusal with an example image that today's Docker can pull.
+    """Return the error `message` with the outdated tag of its example image replaced by a current one.
 
-    Replicas store refusals in the state, so the handlers must keep the texts that earlier releases wrote.
+    Current Docker cannot pull the old example. The command handlers cannot change their text themselves: refusals are
+    stored in the replicated state, and must be the same in all releases.
     """
     return re.sub(r"(such as (?:docker:)?nginx):1\.8-", r"\1:1.30-", message)
 

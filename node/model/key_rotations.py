@@ -7,9 +7,11 @@ import msgspec
 from protocol.ids import NodeId
 
 KeyStep = Literal["install", "use", "done"]
-"""`install`: gossip accepts both keys and sends with the old.
+"""The steps of a key rotation, in order.
 
-`use`: it sends with the new.  `done`: the old is dropped.
+- `install`: hosts accept gossip encrypted with the old or the new key, and still send with the old key.
+- `use`: hosts send with the new key, and still accept the old key.
+- `done`: hosts have dropped the old key.
 """
 KeyCause = Literal["", "removal", "gossip", "sessions"]
 """The reason for a rotation: none, a host's removal, or a request to replace the gossip key or to end all sessions.

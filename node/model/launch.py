@@ -177,7 +177,10 @@ class LaunchConfig(
     Hidden from clients.
     """
     secret_references: tuple[str, ...] = ()
-    """The secrets whose values its host puts in the place of `${secret:NAME}`: node.state.rules.secret_references."""
+    """The names of the secrets that this launch config refers to as `${secret:NAME}`.
+
+    The container's host substitutes their values; see node.state.rules.secret_references.
+    """
 
     @property
     def secret_names(self) -> tuple[str, ...]:
@@ -191,7 +194,7 @@ class LaunchConfig(
 
     @property
     def named_volumes(self) -> tuple[str, ...]:
-        """The names in `data_volumes`, each once; all other entries begin with a path."""
+        """The names of the named volumes in `data_volumes`, without duplicates, bind mounts and anonymous volumes."""
         return tuple(dict.fromkeys(each.partition(":")[0] for each in self.data_volumes if not each.startswith("/")))
 
 

@@ -21,6 +21,7 @@ class LeftPod(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     name: str
     """With its namespace."""
     progress: Literal["moving", "waiting", "staying"]
+    """Whether the pod is leaving the host (`moving`), cannot leave yet (`waiting`), or is not evicted (`staying`)."""
     why: str = ""
 
 

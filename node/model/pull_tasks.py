@@ -16,7 +16,7 @@ class HostPull(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkno
     """The host's name, kept for when the host is gone."""
     status: Literal["pulling", "done", "failed"] = "pulling"
     message: str | None = None
-    """Why it failed; if it is done, why the host kept the image that it had."""
+    """With the status `failed`, the error. With `done`, the reason why the host kept its old image, if it did."""
     build: ImageBuild | None = None
     """The build that the host has after the pull."""
 

@@ -31,6 +31,13 @@ class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
 
 RedeployStatus = Literal["upgrading", "upgraded", "unchanged", "stopped", "failed"]
+"""The status of one service in a redeploy. Only `upgrading` is not final.
+
+- `upgrading`: the service is being upgraded to a new build; this ends in `upgraded` or `failed`.
+- `unchanged`: none of the service's image tags has a new build.
+- `stopped`: the service was skipped, because it is not running.
+- `failed`: a pull, the upgrade, or a service that this one depends on has failed.
+"""
 
 
 class RedeployStep(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

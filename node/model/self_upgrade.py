@@ -9,15 +9,21 @@ from typing import Literal
 import msgspec
 
 HostUpgradeStatus = Literal["waiting", "ready", "restarting", "done", "failed", "manual"]
-"""How far one host has come in an upgrade.
+"""How far one host has come in an upgrade. The normal order is `waiting`, `ready`, `restarting`, `done`.
 
-`waiting`: the host has not reported yet.
-`ready`: the new release is installed beside the running one.
-`restarting`: it is this host's turn to restart.
-`manual`: Corral was installed there in a way that only a person can upgrade.
+- `waiting`: the host has not reported yet.
+- `ready`: the new release is installed beside the running one.
+- `restarting`: it is this host's turn to restart.
+- `done`: the host runs the target release.
+- `failed`: the upgrade has failed on this host, which makes the whole upgrade fail.
+- `manual`: Corral was installed on this host in a way that only a person can upgrade.
 """
 ClusterUpgradeState = Literal["upgrading", "upgraded", "finished", "rolling-back", "rolled-back", "failed"]
-"""The state of the whole upgrade. `upgraded` can still be rolled back, whereas `finished` is final."""
+"""The state of the whole upgrade.
+
+An upgrade goes from `upgrading` to `upgraded`, where it can still be rolled back, and then to `finished`, which is
+final. A rollback goes from `rolling-back` to `rolled-back`. Both end in `failed` if an error stops them.
+"""
 
 
 class Wheel(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

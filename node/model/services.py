@@ -94,8 +94,13 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 ServiceKind = Literal["service", "dnsService", "externalService", "loadBalancerService"]
-"""`service` has containers; `dnsService` is a name for other services, those that it is linked to; `externalService` is
-a name for something outside the cluster; the containers of a `loadBalancerService` run HAProxy."""
+"""The type of a service.
+
+- `service`: an ordinary service, which runs containers.
+- `dnsService`: a DNS alias for the services that it is linked to.
+- `externalService`: a DNS name for addresses or a host name outside the cluster.
+- `loadBalancerService`: a load balancer, whose containers run HAProxy.
+"""
 
 DependencyCondition = Literal["started", "healthy", "completed"]
 """What an activating service waits for in a service that it depends on."""
@@ -189,7 +194,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     pace: UsualPace | None = None
     """The settings of its last upgrade, or else those of its compose file.  Redeploys use them."""
     upgrade_failure: str = ""
-    """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
+    """Why the last upgrade was rolled back automatically, for display; cleared by a later request of a user."""
     succession: ToServiceUpgrade | None = None
     """The unfinished upgrade to another service, if any."""
     restart: RollingRestart | None = None
@@ -202,4 +207,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     host_volume: str = ""
     """The last `ContainerStatus.host_volume` reported for any of its containers."""
     had_several_writers: Annotated[bool, Since(5)] = False
-    """Whether it was scaled while several of its containers wrote to one volume; it may then return to such a scale."""
+    """Whether the service's scale was ever changed while several of its containers wrote to one volume.
+
+    If so, scaling it up is exempt from the check that a volume has only one writer (node.state.rules.single_writer).
+    """

@@ -45,7 +45,7 @@ class UsualPace(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class Superseded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """An unfinished upgrade whose place another one has taken; `after` and `interim` are as in `Upgrade`."""
+    """An unfinished upgrade that a later upgrade has replaced; `after` and `interim` are as in `Upgrade`."""
 
     launch_number: int
     after: int
@@ -68,8 +68,10 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     until: int | None = None
     """The create_index when the rollback began; what is made later replaces lost old containers."""
     roll_back_after_ms: int | None = None
-    """How long new containers may take to run and be healthy before the upgrade rolls back by itself; None: it waits
-    for people."""
+    """Milliseconds that new containers have to run and become healthy before the upgrade rolls back automatically.
+
+    With None, the upgrade waits until a user intervenes.
+    """
     monitor_ms: int = 0
     """How long the new containers of each batch must keep running before the next batch, or the end."""
     is_complete: bool = False

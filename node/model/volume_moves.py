@@ -5,11 +5,19 @@ from typing import Literal
 import msgspec
 
 MoveStep = Literal["waiting", "copying", "stopping", "done", "failed"]
-"""The progress of a move. In `copying` the containers still run; in `stopping` they stop and the rest is copied."""
+"""The progress of a move: `waiting`, `copying`, `stopping` and `done`, in that order, unless it ends in `failed`.
+
+- `waiting`: the move is queued on the source host.
+- `copying`: the volumes are copied while their containers still run.
+- `stopping`: the containers are stopped, and the remaining changes are copied.
+"""
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Keeps those containers of a host stopped that have one of these volumes, or belong to one of these services."""
+    """A lock that keeps containers on one host stopped during a volume move.
+
+    It applies to each container that mounts one of `volumes`, or belongs to a service in `service_ids`.
+    """
 
     owner: str
     """The uuid of a move."""

@@ -43,9 +43,11 @@ class AdvertiseAddressError(ValueError):
 def pick_advertise_address(
     interfaces: Iterable[HostInterface], wanted: str | None, *, overlay_network: str
 ) -> AdvertiseAddress:
-    """Return the wanted address, that of the wanted interface, or else the host's only usable address.
+    """Return the address at which other hosts are to reach this host, or raise AdvertiseAddressError.
 
-    Bridges, tunnels, link-local addresses and those of the overlay are used only if they are asked for.
+    `wanted` is the user's choice: an IP address or the name of an interface. Without it, the host must have exactly one
+    usable address, where IPv4 is preferred. Addresses of bridges and tunnels, link-local addresses, and addresses in
+    `overlay_network` are never picked automatically.
     """
     interfaces = tuple(interfaces)
     if wanted is not None:

@@ -55,7 +55,7 @@ MAX_STRANGERS = 64
 MAX_STRANGERS_PER_ADDRESS = 8
 MAX_STRANGER_FRAME_BYTES = MAX_JOIN_BYTES + ENVELOPE_BYTES
 STRANGER_TIMEOUT = 60.0
-"""How long a connection without a certificate may last: enough for a join."""
+"""Seconds that a connection without a certificate may last, which is enough for a host to join."""
 MAX_CONCURRENT_REQUESTS = 64
 """Maximum number of requests handled at once for one connection."""
 
@@ -63,7 +63,10 @@ UNKNOWN_ASKER = "this node does not know the asker as a host of the cluster"
 """Error reply to a request from a node that has a valid certificate but is not a host in this node's state."""
 WRONG_ENVIRONMENT = b"its certificate is for another environment than this host is in: have it leave, and join again"
 REFUSAL = b"it is no host of the cluster any more; `node leave --force` takes away what is left of it there"
-"""Error sent to a node that is no member, and not known to be removed, before its connection is closed."""
+"""Error sent to a node that is not a cluster member, before its connection is closed.
+
+If `LinkHooks.why_removed` has a more specific message for that node, that message is sent instead.
+"""
 
 KINDS = frozenset(Kind)
 
@@ -245,7 +248,10 @@ class Link:
         return None
 
     def keep_warm(self, nodes: Iterable[NodeId]) -> None:
-        """Stay connected to `nodes`, used or not: a new leader's first messages to them would be lost otherwise."""
+        """Keep connections to `nodes` open even while they are idle. Replaces the set given in the previous call.
+
+        Messages to an unconnected peer are dropped, so a newly elected leader would otherwise lose its first messages.
+        """
         self._warm = set(nodes)
         for node in sorted(self._warm):
             self._peer(node)

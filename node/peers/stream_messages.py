@@ -123,7 +123,7 @@ class FetchImage(_Record, frozen=True, tag="fetch image"):
 
 
 class RemoveImage(_Record, frozen=True, tag="remove image"):
-    """Remove a local image, unless something needs it."""
+    """Remove the local image `reference` from the serving host, unless the image is still in use."""
 
     reference: str
 

@@ -71,7 +71,7 @@ MAX_STREAMS = 1024
 """Maximum number of streams that this host serves at the same time."""
 STATS_INTERVAL = 1.0
 DRAIN_TIMEOUT = 5.0
-"""How long the serving side waits until the other side has read everything."""
+"""Seconds that the serving side waits, after its last message, for the other side to close the stream."""
 
 
 class StreamFailed(Exception):

@@ -34,8 +34,7 @@ def api_names(state: State, host: Host) -> tuple[str, ...]:
 
 
 def known_names(state: State) -> set[str]:
-    """Return the names by which clients reach any host of the cluster: the hosts' own names, and those that labels
-    add."""
+    """Return the lower-case names of all hosts that are not removed, plus the entries of their API_NAMES_LABEL."""
     living = [host for host in state.hosts.values() if host.removed is None]
     return {
         name.strip().lower()

@@ -24,7 +24,7 @@ LeaderStep = Literal["announce", "announce without key", "finish"]
 """
 
 READMIT_MS = 3600 * 1000
-"""How long an administrator's approval of a readmission is valid."""
+"""Milliseconds for which an administrator's approval of a readmission is valid."""
 TOKEN_NOTICE_MS = 7 * 24 * 3600 * 1000
 """How long after a rotation `advise_on_ca` points out that a new join token is needed."""
 MAX_NAMED = 5
@@ -70,7 +70,7 @@ def is_readmitted(host: Host, now_ms: int) -> bool:
 
 
 def describe_progress(state: State) -> str | None:
-    """Return how far the rotation is; None if none is under way."""
+    """Describe the phase of the CA rotation and the hosts that it waits for, or return None if none is in progress."""
     rotation = state.cluster.ca_rotation
     if rotation is None or rotation.phase == "done":
         return None

@@ -6,14 +6,15 @@ from math import inf
 import trio
 
 POSTPONE_MARGIN = 0.008
-"""`set` postpones the timer's wake-up only if that is less than this many seconds away, or after IDLE_THRESHOLD.
+"""Seconds before the timer's planned wake-up from which `DeadlineTimer.set` moves that wake-up to a later deadline.
 
-This only saves work: a timer that wakes too early goes back to sleep without calling back.
+Before that, `set` only records the later deadline, which is cheaper (but see IDLE_THRESHOLD). This is only an
+optimization: a timer that wakes too early goes back to sleep without calling back.
 """
 IDLE_THRESHOLD = 0.1
-"""If calls of `set` are more than this many seconds apart, each postpones the wake-up at once.
+"""Seconds since the previous `DeadlineTimer.set` after which a call moves the wake-up regardless of POSTPONE_MARGIN.
 
-The next call might otherwise come too late to prevent a needless wake-up.
+When calls are that rare, the next one might come too late to prevent a needless wake-up.
 """
 
 

@@ -74,7 +74,10 @@ async def list_off_loop(pieces: Iterator[T]) -> list[T]:
 
 
 def filter_rows(rows: Iterable[T | None], where: Callable[[T], bool]) -> Iterator[T | None]:
-    """Yield the rows for which `where` is true, with a pause after many that do not match."""
+    """Yield the rows for which `where` is true, mixed with pauses (None), for use with `with_checkpoints`.
+
+    Pauses in `rows` are passed on. More are inserted during long runs of rows that do not match.
+    """
     for place, row in enumerate(rows, 1):
         if row is not None and where(row):
             yield row

@@ -108,8 +108,10 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """Formats a record as one line of JSON: time (epoch seconds), level, part (the logger's name), message
-    and error.
+    """Formats a record as one line of JSON.
+
+    The keys are `time` (epoch seconds), `level`, `part` (the logger's name), `message`, and `error` if there is a
+    traceback.
     """
 
     def format(self, record: logging.LogRecord) -> str:

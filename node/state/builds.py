@@ -44,7 +44,12 @@ def is_current_version(service: Service, row: Container) -> bool:
 
 
 def pin_build(txn: Txn, row: Container) -> None:
-    """Pin a container, its service and waiting siblings after a host reported a build; no-op if already pinned."""
+    """Record the build that a host has reported for the container `row`, so that its whole version uses that build.
+
+    If the version already has a build, `row` gets that build instead. Up to MAX_PINNED other containers of the version
+    that wait for the same image are pinned too. If `row` is of the service's current version, the build is also stored
+    in the service. Does nothing if `row` is already pinned.
+    """
     found = row.seen.build
     if found is None or row.service_id is None or row.desired == "removed" or row.build not in (None, UNRESOLVED):
         return

@@ -9,7 +9,9 @@ timestamp is taken to be wrong and time jumps back; otherwise all later entries 
 
 
 def next_time(last: int, now: int) -> int:
-    """Return a new entry's timestamp, from the previous entry's (`last`) and the leader's clock (`now`), in
-    epoch ms.
+    """Return the timestamp for a new log entry. All times are in milliseconds since the epoch.
+
+    `last` is the previous entry's timestamp, and `now` the leader's clock. The result is the later of the two, unless
+    `now` is more than MAX_BACK_MS behind `last`: then the result is `now`.
     """
     return now if now < last - MAX_BACK_MS else max(last, now)

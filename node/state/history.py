@@ -27,7 +27,10 @@ MAX_HISTORIES = 20_000
 MAX_REMOVED = 2000
 """Maximum number of histories of removed objects."""
 MAX_TOTAL = 40_000
-"""Once all histories together have this many events, each one that is written is trimmed to an equal share of it."""
+"""Soft limit on the number of events in all histories together.
+
+Once it is reached, a history is trimmed whenever it is written, to MAX_TOTAL divided by the number of histories.
+"""
 MIN_EVENTS = 3
 """The number of events that a history may keep even when MAX_TOTAL is reached."""
 MAX_SLOTS = 12
@@ -56,10 +59,10 @@ class HistoryWriter:
         self._changed: dict[int, History] = {}
 
     def open(self, kind: HistoryKind, row: Row, name: str, stack_id: int | None = None) -> int:
-        """Open the history of the object `row`, creating it if needed, and return the id that other methods take as
-        `of`.
+        """Open the history of the object `row`, creating it if needed, and return the history's id.
 
-        This also updates the display `name` and the removal time stored in an existing history.
+        Other methods take that id as `of`. This also updates the display `name` and the removal time stored in an
+        existing history.
         """
         found = history_id(kind, row.id)
         known = self._changed.get(found) or self._known.get(found)
@@ -230,7 +233,11 @@ def _joined(old: tuple[int, ...], new: tuple[int, ...]) -> tuple[int, ...]:
 
 
 def shortened(events: tuple[HistoryEvent, ...], room: int, now: int) -> tuple[HistoryEvent, ...]:
-    """Drop expired events, then the oldest of the largest category until at most `room` remain."""
+    """Return `events` without those older than RETENTION_MS, and trimmed to at most `room` events.
+
+    Events fall into categories, by whether a user caused them and whether they concern a service's containers. Trimming
+    repeatedly drops the oldest event of the largest category. `now` is in epoch milliseconds.
+    """
     if len(events) <= room and (not events or now - events[0].at <= RETENTION_MS):
         return events
     kept = [event for event in events if now - event.at <= RETENTION_MS]

@@ -47,8 +47,9 @@ def is_only_control(state: State, host: Host) -> bool:
 
 
 def describe_host_data(state: State, host: Host) -> list[str]:
-    """List the data that removing `host` would lose: the orchestrator's objects if only it has them, then
-    its volumes.
+    """Describe the data that removing `host` would lose, one string for each volume or folder.
+
+    If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first.
     """
     found = describe_data(state, data_on_host(state, host.id))
     if not is_only_control(state, host):
@@ -66,7 +67,10 @@ def summarize_data(state: State, host_id: int) -> str:
 
 
 def check_safe_to_remove(state: State, host: Host) -> None:
-    """Raise RefusedError if the host has data, which the message names, or its orchestrator needs it for a quorum."""
+    """Raise RefusedError if removing `host` would lose data, or would cost its orchestrator the quorum.
+
+    The error's message names the data that would be lost.
+    """
     if data := summarize_data(state, host.id):
         safe = "keep the host, or move its data first (Volumes in docs/services.md)"
         raise RefusedError("Conflict", f"only {host.name} has {data}: {safe}; to give it up, add loseData=true")

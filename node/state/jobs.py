@@ -27,7 +27,10 @@ def is_job(row: Container) -> bool:
 
 
 def may_repeat(launch: LaunchConfig) -> bool:
-    """Whether an interrupted container may be run again: true unless it runs once without the policy `on-failure`."""
+    """Whether an interrupted container with this launch config may be run again.
+
+    The answer is no only if it has the `start_once` label and its restart policy is not `on-failure`.
+    """
     return not runs_once(launch) or (launch.restart_policy or "").startswith("on-failure")
 
 

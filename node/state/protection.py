@@ -368,6 +368,7 @@ class ProtectionCache:
         self._containers: Mapping[int, Container] = {}
 
     def protection_in(self, state: State) -> Protection:
+        """Return the assets that are read-only for restricted members in `state`."""
         self._follow(self._services, state.services)
         self._follow(self._containers, state.containers)
         self._services, self._containers = state.services, state.containers

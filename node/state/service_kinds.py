@@ -33,8 +33,10 @@ def has_no_image(launch: LaunchConfig) -> bool:
 
 
 def runs_containers(service: ServiceConfig) -> bool:
-    """Whether a service has containers of its own.  If not, its scale is 0, and of its launch config only the labels
-    count."""
+    """Return whether a service has containers of its own.
+
+    A service without containers has the scale 0, and only the labels of its launch config are used.
+    """
     return KINDS[service.kind].has_containers and not has_no_image(service.launch)
 
 

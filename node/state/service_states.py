@@ -93,7 +93,7 @@ Only in these states are containers moved, replaced when unhealthy, or given new
 OPEN_UPGRADE_STATES: frozenset[ServiceState] = frozenset(
     {"upgrading", "upgraded", "canceling-upgrade", "canceled-upgrade"}
 )
-"""States of an upgrade that can still be rolled back, or give way to another one."""
+"""The states in which an upgrade can still be rolled back, or be superseded by a new upgrade."""
 
 _STATES_OF_UPGRADES: tuple[ServiceState, ...] = (
     "upgrading",

@@ -18,6 +18,7 @@ RESTRICTED = "site access is restricted: ask to be made a member of an environme
 
 
 def active_provider(tables: State | Txn) -> LoginProvider | None:
+    """Return the external login provider that is enabled, or None."""
     return next((row for row in tables.table(LoginProvider).values() if row.state == "active"), None)
 
 
@@ -32,6 +33,7 @@ def is_type_of(kind: str, identity_type: str) -> bool:
 
 
 def identity_key(identity: ExternalIdentity) -> tuple[str, str]:
+    """Return `(type, id)`, which identifies an external user or group within its provider's realm."""
     return identity.type, identity.id
 
 

@@ -96,7 +96,10 @@ class Txn:
         self.at = at
 
     def bound_writes(self, limit: float) -> None:
-        """Refuse to write more than `limit` further rows; used in the dry run of a change."""
+        """Allow at most `limit` further row writes; beyond that, `put` and `drop` raise RefusedError.
+
+        It is used in the dry run of a change.
+        """
         self._write_limit = len(self._written) + limit
 
     def mark(self) -> Savepoint:
@@ -125,7 +128,10 @@ class Txn:
         del self._replaced[replaced:]
 
     def abandon(self) -> None:
-        """Undo all writes in the indexes. This object must not be used afterwards, except for `recycle_copies`."""
+        """Give up the transaction, and revert the shared indexes so that they match the original state again.
+
+        Afterwards, only `recycle_copies` may be called.
+        """
         self._indexes.undo([(old, new) for _, old, new in self._written])
 
     def recycle_copies(self) -> None:
@@ -214,7 +220,7 @@ class Txn:
 
     @property
     def domain_claims(self) -> DomainClaims:
-        """Who has which domains, including the writes so far."""
+        """The index of which services hold or wait for each domain name, including the writes so far."""
         return self._indexes.domain_claims(self.table(Service).values())
 
     @property
@@ -273,7 +279,7 @@ class Txn:
         return number
 
     def peek_number(self, counter: str) -> int:
-        """Return what `next_number` would."""
+        """Return the number that `next_number` would return for `counter`, without advancing the counter."""
         return (self._next_ids or self._base.next_ids).get(counter, 1)
 
     def new_row(self, kind: type[RowT], command: msgspec.Struct, **others: Any) -> RowT:

@@ -155,8 +155,10 @@ class DataFolder:
         return self.path / "zone"
 
     def acquire(self) -> None:
-        """Create the folder if necessary and lock it for this process; FolderInUseError if another process has the
-        lock."""
+        """Create the folder if necessary, and lock it for this process.
+
+        Raises FolderInUseError if another process holds the lock.
+        """
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.path.chmod(0o700)
         lock = self.path / "lock"
@@ -175,7 +177,7 @@ class DataFolder:
                 os.close(descriptor)
 
     def release(self) -> None:
-        """Release the folder."""
+        """Release the lock that `acquire` has taken, if it is held."""
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
@@ -218,8 +220,10 @@ class DataFolder:
             write_private(self.tls_file, content)
 
     def wipe(self) -> None:
-        """Delete everything except the lock; the identity goes first, so that a crash in between leaves an unused
-        folder."""
+        """Delete everything in the folder except the lock file.
+
+        The identity is deleted first, so that after a crash part way through, the folder counts as unused.
+        """
         for name in (self.identity_file.name, self.tls_file.name):
             (self.path / name).unlink(missing_ok=True)
         for path in self.path.iterdir():

@@ -184,6 +184,7 @@ class LogStore:
         failpoint("snapshot.mid-save")
 
     def stage_all(self, snapshot: Snapshot) -> StagedSnapshot:
+        """Write all chunks of `snapshot`, and return the handle with which `switch` or `write` makes it current."""
         staging = self.begin_staging(snapshot)
         for first in staging.steps():
             self.stage(staging, first)

@@ -166,6 +166,7 @@ def put_chunks(database: Database, snapshot: Snapshot, generation: int, first: i
 
 
 def chunk_count(size: int) -> int:
+    """Return how many chunks a snapshot of `size` bytes is stored in."""
     return -(-size // CHUNK_BYTES)
 
 

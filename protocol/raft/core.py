@@ -161,7 +161,11 @@ class Raft:
         return SnapshotMeta(index, term, self._log.config_at(index))
 
     def saved_from(self, index: Index) -> SavedState:
-        """Return what the disk would hold with a snapshot at `index`, which must be committed."""
+        """Return the state that would be on disk if the log were compacted up to `index`, which must be committed.
+
+        The result holds the term and vote, the metadata of a snapshot at `index`, and the later entries. Nothing is
+        changed.
+        """
         term = self._log.term_at(index)
         if term is None or index < self.snapshot_index:
             raise ValueError(f"expected an index from {self.snapshot_index} to {self.last_index}, got {index}")
@@ -193,9 +197,10 @@ class Raft:
         return len(self.config.voters) + len(self.config.learners) > self._limits.flat_members
 
     def last_heard(self) -> Mapping[NodeId, float]:
-        """Return when each member that we replicate to was last heard; on a voting follower, when the leader was.
+        """Return member → time when we last heard from it, for the members that Raft's heartbeats monitor.
 
-        Learners do not report the leader: there may be a thousand of them, and they must not all react if it is late.
+        A leader or relay reports the members that it replicates to. A voting follower reports the leader. Learners
+        never report the leader: there may be a thousand of them, and they must not all react if it is late.
         """
         if senders := self._senders():
             return {peer: at for sender in senders for peer, at in sender.last_heard().items()}
@@ -355,7 +360,11 @@ class Raft:
         return transferee
 
     def replace_state(self, peer: NodeId, now: float) -> None:
-        """Replace the state of `peer`, which differs from that of the others, by our latest snapshot."""
+        """Send our latest snapshot to `peer` to overwrite its state machine. Raises NotLeader unless we lead.
+
+        This is not part of standard Raft. Call it when the state of `peer` has diverged from that of the other members.
+        The peer installs the snapshot even if it has already applied later entries, and then applies those again.
+        """
         leadership = self._require_leader()
         self._invite(peer, now)
         leadership.replace_state(peer, now)

@@ -40,10 +40,12 @@ class Log:
 
     @property
     def config(self) -> Config:
+        """The latest membership configuration in the log, whether it is committed or not."""
         return self._configs[-1][1]
 
     @property
     def config_index(self) -> Index:
+        """The index of the entry that holds `config`, or the snapshot's index if the snapshot covers that entry."""
         return self._configs[-1][0]
 
     @property
@@ -181,11 +183,22 @@ class Log:
         self._unsaved_from = Index(meta.index + 1)
 
     def is_replayable(self, meta: SnapshotMeta) -> bool:
-        """Whether we could go back to this snapshot and apply the committed entries after it again."""
+        """Return whether `rewind` is possible with the snapshot `meta`.
+
+        The snapshot must not be older than our own, and must end at an entry of our log. Then the log still has all
+        later entries, which have to be applied again.
+        """
         return meta.index >= self.snapshot.index and self.term_at(meta.index) == meta.term
 
     def rewind(self, meta: SnapshotMeta, limits: Limits) -> None:
-        """Go back to a snapshot of an earlier state: the entries after it are applied again."""
+        """Move the applied index back to the leader's snapshot `meta`, which ends at or before our commit index.
+
+        This is not part of standard Raft. It repairs a member whose log is correct, but whose state machine has
+        diverged from the others: the leader sends its snapshot to overwrite that state. The commit index stays, so
+        `take_committed` returns the committed entries after the snapshot again. The log is compacted as in `compact`.
+
+        The caller must check `is_replayable` first.
+        """
         self.applied_index = meta.index
         self.compact(meta, limits)
 

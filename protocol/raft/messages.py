@@ -217,7 +217,7 @@ class Straggler(Struct, frozen=True, array_like=True):
 
 
 class RelayReply(Struct, frozen=True, array_like=True, tag=10):
-    """Answers a Relayed, and reports on its span.  It never counts for a majority."""
+    """A learner's reply to a Relayed message, with a report on its span. It never counts towards a majority."""
 
     reply: AppendReply | SnapshotReply
     match: _Index

@@ -53,6 +53,7 @@ class Progress:
     # The state changes in the become_* methods and nowhere else.
 
     def become_probe(self, next_index: Index, seq: int) -> None:
+        """Enter the state PROBE, and search from `next_index` for the point where the logs agree."""
         self.state = ProgressState.PROBE
         self.next = max(next_index, Index(self.match + 1))
         self.since_seq = seq
@@ -60,6 +61,7 @@ class Progress:
         self._forget_inflight()
 
     def become_replicate(self, seq: int) -> None:
+        """Enter the state REPLICATE, and stream the entries after `match`."""
         self.state = ProgressState.REPLICATE
         self.next = Index(self.match + 1)
         self.since_seq = seq
@@ -124,8 +126,10 @@ class Progress:
     # round began; until the next round ends, that is the time it may lag behind as a voter.
 
     def note_round(self, last_index: Index, now: float, election_timeout: float) -> None:
-        """If the member has reached the target of its catch-up round, begin a new round with the target
-        `last_index`.
+        """Begin a new catch-up round if the member has reached the target index of the current round.
+
+        A round measures how long the member takes to get all entries that the sender had when the round began (4.2.1).
+        `last_index` becomes the target of the new round.
         """
         if self.match >= self._round_target:
             self._is_round_short = now - self._round_at <= election_timeout

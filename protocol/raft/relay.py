@@ -46,6 +46,7 @@ MIN_ROUND_FRACTION = 0.6
 """Minimum time between two rounds of a relay, as a fraction of the heartbeat interval."""
 
 FULL_SPAN = Span(NodeId("0" * 32), NodeId("f" * 32))
+"""The span that covers all possible node ids, and so all learners."""
 
 
 @dataclass(slots=True, eq=False)
@@ -170,6 +171,7 @@ class Relay(Replication):
     # Replies and reports.
 
     def handle_reply(self, peer: NodeId, message: RelayReply, now: float) -> None:
+        """Record the reply of the child `peer`, and its report on its span. Replies of other members are ignored."""
         if (branch := self._branches.get(peer)) is None:
             return
         branch.report, branch.heard_at, branch.silent_rounds, reply = message, now, 0, message.reply

@@ -30,11 +30,19 @@ from protocol.raft.messages import (
 _NO_TERM = Term(0)
 
 Send = Callable[[NodeId, RaftMessage], None]
+"""A callback that queues a message for the given recipient."""
 IsDown = Callable[[NodeId], bool]
 """Tells whether gossip considers a node dead."""
 
 
 class Role(Enum):
+    """A member's role in Raft.
+
+    Every member starts as a FOLLOWER. A voter that hears no leader becomes a PRE_CANDIDATE, and asks for pre-votes
+    without raising its term (9.6). With a majority of them it becomes a CANDIDATE in the next term, and with a majority
+    of the votes the LEADER. A member that learns of a higher term becomes a FOLLOWER again.
+    """
+
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
     CANDIDATE = "candidate"
@@ -184,11 +192,15 @@ class Snapshot:
 
 
 class LeaderChanged(msgspec.Struct, frozen=True):
+    """The known leader or the term has changed. `leader` is None while no leader is known."""
+
     leader: NodeId | None
     term: Term
 
 
 class RoleChanged(msgspec.Struct, frozen=True):
+    """This member's role or term has changed."""
+
     role: Role
     term: Term
 

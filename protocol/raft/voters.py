@@ -24,6 +24,7 @@ class VoterPlan(msgspec.Struct, frozen=True):
 
     config: Config
     why: str
+    """A description of the change and its reason, for humans."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,7 +110,11 @@ class Membership:
                 return None
 
     def handle(self, claim: Claim, now: float) -> bool:
-        """Apply a claim. Return True if it is an outdated or wrong claim about us, so its sender needs `my_claim`."""
+        """Apply a claim to the member table, and return whether its sender needs a correction.
+
+        The result is True if the claim is about this host and is outdated or wrong. The caller should then reply with
+        `my_claim`.
+        """
         if claim.node == self.table.me:
             return self._handle_about_us(claim, now)
         claim = self._clamp_incarnation(claim)

@@ -127,7 +127,7 @@ class Swim:
         self._group.is_host = is_host
 
     def set_refusal_check(self, is_refused: Callable[[NodeId], bool]) -> None:
-        """Set the check for nodes whose datagrams are dropped."""
+        """Set the callback that tells whether a node is refused. All datagrams from a refused node are ignored."""
         self._is_refused = is_refused
 
     def set_watched(self, watched: Watched) -> None:
@@ -144,7 +144,7 @@ class Swim:
 
     @property
     def has_left(self) -> bool:
-        """Whether our Left claim was sent often enough for all to know it."""
+        """Whether `leave` has finished: our departure has been broadcast often enough, or no other member is alive."""
         table = self._group.table
         return table.mine.state is MemberState.LEFT and (self.me not in self._group.queue or not table.others())
 

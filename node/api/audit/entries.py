@@ -30,6 +30,7 @@ from node.state.tables.members import find_account
 UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
 UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
+"""The API resource types for which no request is logged."""
 UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 

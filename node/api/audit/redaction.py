@@ -19,9 +19,12 @@ from node.api.definitions.definition import Field
 HIDDEN = "(hidden)"
 ELLIPSIS = "…"
 MAX_KEPT = 64
-"""Most entries kept of a list or map, and also the characters kept of a text that `to_bounded_json` cuts."""
+"""Most entries of a list or map that the audit log keeps.
+
+`to_bounded_json` uses the same number as the length, in characters, to which it cuts long texts.
+"""
 MAX_CHARS = 1024
-"""The longest text that is kept; longer ones are files or keys."""
+"""Most characters of a text that the audit log keeps; a longer text is probably a file or a key, and is hidden."""
 
 _SENSITIVE_NAME = re.compile(r"pass|pwd|secret|token|credential|private|auth|jwt|cookie|key\Z", re.IGNORECASE)
 _WRAPPED = re.compile(r"(?:array|map)\[(.+)\]\Z")

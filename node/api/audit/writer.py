@@ -24,6 +24,7 @@ BATCH_DELAY = 0.5
 MAX_WAITING = 1000
 """Most entries in the backlog, not counting refusals; further ones are dropped."""
 MAX_BATCH = 64
+"""Most entries in one Raft command, not counting refusals and the entry that reports dropped entries."""
 REFUSAL_REPORT_INTERVAL = 60.0
 """Shortest time between two writes of the collected refusals, in seconds."""
 MAX_ATTEMPTS = 3
@@ -47,6 +48,7 @@ class RefusalCounter:
         return bool(self._kinds)
 
     def add(self, entry: AuditEntry) -> None:
+        """Count one refusal.  The first entry of its kind is kept, and later ones only raise that entry's `times`."""
         key: Hashable = (entry.event, entry.who, entry.client, entry.resource_id, entry.code)
         if key not in self._kinds and len(self._kinds) >= self._at_most:
             key = None

@@ -17,6 +17,7 @@ from node.model import State
 from node.plan.api_names import API_NAMES_LABEL, known_names
 
 COOKIE = "CSRF"
+"""The name of the cookie that holds the CSRF token."""
 COOKIE_BITS = 80
 """The number of random bits in a CSRF token."""
 SESSION_COOKIE = "token"
@@ -72,10 +73,11 @@ def _is_cross_site(request: Request, urls: Urls) -> bool:
 
 
 def check_host_header(request: Request, state: State) -> None:
-    """Refuse a browser's request under a host name that is not known to be ours (403).
+    """Guard against DNS rebinding: raise ApiError 403 if a browser's Host header is not a name of this cluster.
 
-    For callers without credentials.  Any site can have its name point to a node (DNS rebinding).  Its page then has the
-    same origin, and can read all answers and send any request; but it cannot change the Host header.
+    Call this for requests without credentials.  Any site can make its own name resolve to a node.  The site's page then
+    has the same origin as the API, and could send any request and read the response; but it cannot change the Host
+    header.  HTTPS requests, and requests that do not come from a browser, always pass.
     """
     host = request.header("host") or ""
     # Over TLS, the browser has checked the name in the certificate.

@@ -84,9 +84,11 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     linearizable_read: Callable[[float], Awaitable[None]]
     """Waits until this node has all committed changes; raises Unavailable after the given number of seconds."""
     audit: Callable[[AuditEntry], None] = lambda entry: None
+    """Queues an entry for the audit log."""
     offload: Offload = trio.to_thread.run_sync
     """Runs a blocking function in a worker thread."""
     problems: ProblemList
+    """Computes the cluster's current problems, such as failing services and hosts that are down."""
     refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
     slow_steps: Callable[[], int] = int
@@ -94,6 +96,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     dns_counts: Callable[[], Mapping[str, int]] = dict
     """Returns the query counters of this host's DNS server, by outcome."""
     usages: HostUsageCache
+    """Fetches and caches the current load of hosts."""
     usage_history: UsageHistory
     plain_http: PlainHttp = "anywhere"
     """From where this node accepts plain HTTP."""
@@ -102,6 +105,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     lookups: Lookups
     """Runs DNS lookups on behalf of containers."""
     join_secrets: JoinSecrets
+    """Caches the decrypted secrets of join tokens."""
     lost: Callable[[], Collection[NodeId]] = frozenset
     """Returns the ids of the nodes whose hosts do not answer."""
     logs: MergedLogs
@@ -123,13 +127,14 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     wheels: WheelStore
     """Stores the Python wheel for an upgrade of Corral."""
     balancers: BalancerCounters
+    """Collects the counters of load balancers from the hosts."""
     bundle: Callable[[], Awaitable[bytes]]
     """Returns a debug bundle: node.capabilities.monitoring.bundles."""
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
-    """Requests a new certificate for this host when it is locked out of the cluster; only for root.
+    """Requests a new certificate for this host when it is locked out of the cluster; only root may use it.
 
-    It takes the CA certificate to trust (PEM; None signs with this host's own CA key) and the peers to ask: see
-    node.membership.readmission.
+    The first argument is the CA certificate to trust, in PEM; with None, this host signs with its own copy of the CA
+    key.  The second lists the peers to ask.  See node.membership.readmission.
     """
 
 
@@ -163,7 +168,7 @@ class Call:
     is_viewed: bool = False
     """Whether an administrator has chosen `role` with the query parameter `_role`."""
     fetched: Sequence[Any] = ()
-    """The rows of the requested type, if they come from outside the state."""
+    """The rows that the requested type's `Definition.fetch` has loaded; only for types that the state does not hold."""
 
     @property
     def consensus(self) -> ConsensusView:

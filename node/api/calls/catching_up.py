@@ -19,7 +19,10 @@ TIMEOUT = 2.0
 
 
 class CatchUp:
-    """Coalesces and rate-limits the linearizable reads of requests with refused credentials.  One per node."""
+    """Lets a request wait until this node's state is current, before the request's credentials are refused.
+
+    Concurrent requests share one linearizable read, and the reads are rate-limited.  Each node has one instance.
+    """
 
     def __init__(self, linearizable_read: Callable[[float], Awaitable[None]]) -> None:
         """`linearizable_read(timeout)` waits until this node has all committed changes, or raises Unavailable."""

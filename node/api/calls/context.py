@@ -22,6 +22,7 @@ from node.model import State
 from node.state.tables.members import roles_in
 
 CHALLENGE = ("WWW-Authenticate", 'Basic realm="Enter API access key and secret key as username and password"')
+"""The header of a 401 response that asks for HTTP basic authentication."""
 
 _HOST = re.compile(r"(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::([0-9]{1,5}))?\Z")
 

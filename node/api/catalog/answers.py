@@ -29,6 +29,7 @@ from node.state.tables.catalog import BUILTIN, sources_of
 MAX_FILE_BYTES = 1024 * 1024
 """Largest icon or README that is served."""
 MAX_SEARCH_WORDS = 10
+"""Most words of the search parameter `q` that are used; further words are ignored."""
 
 _ICON_TYPES = {"svg": "svg+xml", "png": "png", "jpg": "jpeg", "jpeg": "jpeg", "gif": "gif", "webp": "webp"}
 _ICON_TYPES |= {"ico": "x-icon"}

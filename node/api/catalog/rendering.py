@@ -123,10 +123,13 @@ class RenderedCatalog:
         }
 
     def render_version(self, template: Template, revision: str, stack: str, now: float) -> Json:
-        """Return the API resource `templateVersion`.  Raises TemplateError or ComposeError for invalid files.
+        """Return the API resource `templateVersion` for the version `revision` of `template`.
 
-        Generated default answers, such as passwords, are made anew on each call, for a stack named `stack` (if empty,
-        like the template's folder) at the time `now`, in epoch seconds.
+        Generated default answers, such as passwords, are made anew on each call.  They may depend on `stack`, the name
+        of the stack to create, and on `now`, in epoch seconds.  If `stack` is empty, the template's folder name is
+        used.
+
+        Raises TemplateError or ComposeError if the version's files are invalid.
         """
         version, row = read_version(self.files, template, revision), self.render_template(template)
         own, later = self._versions(template)[revision], self.upgrades(template, revision, version.name)
@@ -150,9 +153,10 @@ class RenderedCatalog:
     def render_upgrades(self, template: Template, revision: str, stack_files: ComposeFiles) -> Json:
         """Return the current version and the possible upgrades of a stack that was made from `revision`.
 
-        The key `upgrades` lists those with the same major version.  Clients never choose from `majorUpgrades`
-        automatically, because data may not survive.  If the source no longer has `revision`, the version's name is read
-        from `stack_files`.
+        In the result, `upgrades` lists the newer versions with the same major version, and `majorUpgrades` all other
+        newer versions.  Clients never choose a major upgrade automatically, because data may not survive it.  If the
+        source no longer has `revision`, the current version's name is read from `stack_files`, the stack's compose
+        files.
         """
         name = dict(template.versions).get(revision) or _version_in(stack_files)
         later = self.upgrades(template, revision, name)

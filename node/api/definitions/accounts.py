@@ -154,6 +154,7 @@ ACCOUNT = Definition(
     delete_states=_ACTIVE | _INACTIVE,
     keeps_admin_rights=True,
 )
+"""The API type of accounts.  Its list also contains the environments, because Rancher treats them as accounts."""
 
 
 def _password_values(call: Call, row: Password) -> Values:

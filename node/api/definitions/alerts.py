@@ -199,3 +199,4 @@ ALERT_SILENCE = Definition(
     delete=lambda call, row: RemoveAlertSilence(id=row.id),
 )
 ALERTS = (ALERT_RECEIVER, ALERT_SILENCE)
+"""All API types of this module."""

@@ -22,7 +22,7 @@ from protocol.join import decode_join_info
 MAX_JOIN_INFO = 64 * 1024
 """Most characters in the `joinInfo` field of a `rejoin` request."""
 MAX_HOSTS = 1000
-"""Most hosts that a `rotateca` request may name as not to be waited for."""
+"""Most hosts in the field `without` of a `rotateca` request; the rotation does not wait for these hosts."""
 
 
 def authority_values(call: Call) -> Values | None:

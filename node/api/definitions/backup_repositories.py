@@ -23,6 +23,7 @@ from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
 
 PASSWORD_LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
+"""The message shown on a repository whose encrypted password no host can decrypt any more."""
 _ACTIVE = frozenset({"active"})
 _KEYS = {
     "password": "password",

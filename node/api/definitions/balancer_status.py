@@ -40,3 +40,4 @@ async def _write(call: Call, row: Service) -> Response:
 
 
 BALANCER_STATUS = File("status", _JSON, "status.json", _write)
+"""The link `status` of a load balancer; each request collects the counters from the hosts that run it."""

@@ -26,6 +26,7 @@ from node.model.secret_purposes import git_purpose
 from node.state.tables.catalog import MAX_TEXT, check_new_name, check_remote, sources_of
 
 URL_SETTING = "catalog.url"
+"""The name of Rancher's setting that lists all catalog sources as `NAME=URL,…`."""
 READ_TIMEOUT = 5.0
 """Seconds that a refresh waits for this node to catch up with the Raft leader."""
 _ACTIVE = frozenset({"active"})

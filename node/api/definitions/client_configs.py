@@ -58,6 +58,7 @@ CLIENT_CONFIG = Definition(
     values=_values,
     is_ephemeral=True,
 )
+"""The API type of the response of the action `clientconfig`; it renders a `ClientConfig`."""
 
 
 def _find_server(call: Call, *, is_docker: bool) -> tuple[str, str, bool]:

@@ -157,9 +157,10 @@ def api_name(field: str) -> str:
 
 
 def text_or_keep(data: dict[str, Any], name: str) -> str | None:
-    """Return the field `name` of the request body `data` in the form that update commands take.
+    """Return the text field `name` of the request body `data`, for use in an update command.
 
-    A missing field gives None, which keeps the stored value.  JSON null gives "", which clears it.
+    If the request lacks the field, the result is None, which tells the command to keep the stored value.  If the field
+    is JSON null, the result is "", which tells the command to clear the value.
     """
     return (data[name] or "") if name in data else None
 

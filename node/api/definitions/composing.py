@@ -83,3 +83,4 @@ EXPORT_CONFIG = Action(
     status=200,
 )
 COMPOSE_ARCHIVE = File("composeConfig", "application/zip", "compose.zip", _archive)
+"""The stack link `composeConfig`, which downloads both compose files as a zip archive."""

@@ -21,8 +21,13 @@ from node.http.server.messages import Response
 Role = Literal[
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin"
 ]
-"""The role whose schemas a caller gets.  Definitions name `admin`, `project` and `user`;
-node.api.definitions.rights derives the others."""
+"""A caller's role, which decides the types, fields and actions that the caller may use.
+
+`admin` is an administrator, `project` the base role inside an environment, and `user` a user outside of all
+environments.  `owner`, `member`, `restricted` and `readonly` are the roles of an environment's members, strongest
+first.  `readAdmin` may read what `admin` may, `superadmin` equals `admin`, and `service` combines `admin` and
+`project`.  node.api.definitions.rights derives each role's permissions from `Definition.acl`.
+"""
 
 Values = dict[str, Any]
 """The field values of a resource in a response, by their API names."""
@@ -54,7 +59,7 @@ class Field(msgspec.Struct, frozen=True):
     """Most entries of an array; set where entries are costly to parse."""
     description: str | None = None
     is_once: bool = False
-    """Shown only in the response to its creation."""
+    """Whether the value is shown only once, in the response to the request that creates the resource."""
     is_private: bool = False
     """Whether the audit log hides the value: it is a secret, or may contain one, as command arguments do."""
     is_filter: bool = True
@@ -62,7 +67,7 @@ class Field(msgspec.Struct, frozen=True):
     admin_only: bool = False
     """Whether the field is left out of the schema for requests that are limited to one environment."""
     admin_create: bool = False
-    """Can be set at creation only by administrators."""
+    """Whether only administrators may set the field when they create the resource."""
     later: str | None = None
     """If set, the field is unsupported and accepts only its default; the text tells the client why."""
 
@@ -93,11 +98,14 @@ class Relationship:
     follow: Callable[[Call, Any], Any]
     many: bool = False
     reference: str | None = None
-    """For a resource created by a POST to this link: the name of its field that is set to the parent's id."""
+    """The field of the linked type that points back to the link's owner, such as a service's `environmentId`.
+
+    A POST to the link creates a linked resource, and this field is then set to the owner's id.
+    """
     prepare: Callable[[Call, Any], Iterator[None]] | None = None
     """Precomputes, with pauses, the slow data that `follow` needs.  If set, the link is shown on every row."""
     exists: Callable[[Any], bool] | None = None
-    """Says whether a row has the link, where that costs much less than `follow`."""
+    """Returns whether a row has this link.  Set it where that test is much cheaper than calling `follow`."""
 
 
 class File(msgspec.Struct, frozen=True):
@@ -139,7 +147,7 @@ class Action:
     command: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
     """For actions that change the state: returns the command to submit."""
     operate: Callable[[NodeOperations, Input], Awaitable[Values]] | None = None
-    """For actions that concern this node and not the state."""
+    """For actions on this node itself instead of the state: runs the action, and returns the response's values."""
     access: Callable[[Call, Any, Input], Any] | None = None
     """For actions that change nothing and give access to a websocket: returns the row to answer with."""
     answer: Callable[[Call, Any, Input], Awaitable[Any]] | None = None
@@ -156,14 +164,15 @@ class Action:
     when: Callable[[Call, Any], bool] = lambda call, row: True
     """Returns whether the action is available on a row that is in one of `states`."""
     why_forbidden: Callable[[Call, Any], str | None] = lambda call, row: None
-    """Returns why this caller may not run it on this row, in spite of its role; None if it may."""
+    """Returns why the caller may not run the action on a row although its role allows the action; None if it may."""
 
 
 class Creation(msgspec.Struct, frozen=True):
-    """The result of `Definition.create`: the command, and in `reveal` values that only its response shows."""
+    """The result of `Definition.create`: how to create the resource, and what to add to the response."""
 
     command: AnyCommand | Deferred | Effect
     reveal: Values = msgspec.field(default_factory=dict)
+    """Field values that only the response to this request shows, such as the secret of a new API key."""
     identity: str | None = None
     """The id with which `Definition.find` finds the created row, for types without numeric ids."""
 
@@ -181,17 +190,24 @@ class Definition:
     files: tuple[File, ...] = ()
     actions: tuple[Action, ...] = ()
     acl: Mapping[Role, str] = field(default_factory=dict)
-    """Letters by role: c POST, r GET, u PUT, d DELETE.  Roles that are missing cannot see the type."""
+    """The HTTP methods that each role may use, as letters: `c` POST, `r` GET, `u` PUT, `d` DELETE.
+
+    With an empty string, the role sees only the type's schema.  node.api.definitions.rights derives the permissions of
+    the roles that are not listed; a role for which none follow cannot see the type.
+    """
     rows: Callable[[Call], Iterable[Any]] | None = None
-    """Returns all rows of all owners, with None as a pause; None for types that are only parts of others."""
+    """Returns the rows of all owners, with pauses; `may_see` filters them afterwards.
+
+    The attribute is None for a type without a collection, which only occurs inside other types.
+    """
     find: Callable[[Call, str], Any] | None = None
-    """Returns the row with an id as the client wrote it, of any owner, or None."""
+    """Takes an API id such as `1s3`, and returns its row or None.  It does not check who owns the row."""
     prepare: Callable[[Call, str], Iterator[None]] | None = None
     """Computes with pauses what `find` needs, if that can take long."""
     refresh: Callable[[Call, str | None], Awaitable[None]] | None = None
     """Updates cached data from other hosts before the resource with the given id (None: the list) is shown."""
     fetch: Callable[[Call], Awaitable[Sequence[Any]]] | None = None
-    """Returns rows that the state lacks altogether, for `Call.fetched`."""
+    """Loads the rows of a type that is not stored in the cluster state; the result becomes `Call.fetched`."""
     is_written_back: bool = False
     """Whether clients read all rows and send them back as the new set.
 

@@ -35,6 +35,7 @@ KEY_ROTATION_ACTIONS = (
     Action("rotategossip", _ACTIVE, output="cluster", command=lambda call, row, data: RotateKeys(cause="gossip")),
     Action("rotatesessions", _ACTIVE, output="cluster", command=lambda call, row, data: RotateKeys(cause="sessions")),
 )
+"""The `cluster` actions that start a rotation: of the gossip key, and of the session signing key."""
 KEY_ROTATION = Definition(
     id="keyRotation",
     plural="keyRotations",
@@ -69,3 +70,4 @@ KEY_ROTATION = Definition(
     },
     acl={"admin": "", "project": ""},
 )
+"""The API type of the field `keyRotation`, whose value `key_rotation_values` returns."""

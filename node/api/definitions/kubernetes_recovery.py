@@ -84,6 +84,7 @@ KUBERNETES_ACTIONS = (
     Action("planetcdrecovery", _STATES, input=_TYPE, output=_TYPE, answer=_plan, status=200, when=_has_kubernetes),
     Action("recoveretcd", _STATES, input=_TYPE, output="project", command=_recover, when=_has_kubernetes),
 )
+"""The environment actions `planetcdrecovery`, which changes nothing, and `recoveretcd`, which starts the recovery."""
 ETCD_RECOVERY = Definition(
     id=_TYPE,
     plural="etcdRecoveries",

@@ -144,9 +144,10 @@ def _build(call: Call, row: Host, data: Input) -> SocketAccess:
 
 
 def why_no_build(state: State, claims: Mapping[str, Any]) -> str | None:
-    """Check the current role of the user whose ticket has these `claims`.
+    """Return why the holder of a ticket may no longer build or push images, or None if that is still allowed.
 
-    Returns the reason why that user may no longer build or push images, or None if it is still allowed.
+    `claims` are the ticket's claims.  The holder's role is looked up again in `state`, because it may have changed
+    since the ticket was issued.
     """
     caller = msgspec.convert(claims[HOLDER]["caller"], Caller)
     if caller.kind != "user" or caller.account_id is None:
@@ -156,6 +157,7 @@ def why_no_build(state: State, claims: Mapping[str, Any]) -> str | None:
 
 
 LIST_IMAGES = Action("images", _STATES, output="imageList", answer=_of_environment, status=200)
+"""The environment action `images`, which lists the local images on all of the environment's hosts."""
 IMAGE_ACTIONS = (
     Action("buildimage", _STATES, input="buildImageInput", output="hostAccess", access=_build, status=200),
     Action(
@@ -168,3 +170,4 @@ IMAGE_ACTIONS = (
     ),
     Action("removeimage", _STATES, input="removeImageInput", output="imageList", answer=_remove, status=200),
 )
+"""The host actions that build a local image, load one that the client pushes, and remove one."""

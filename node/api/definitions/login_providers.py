@@ -197,3 +197,4 @@ def _definition(kind: ProviderKind) -> Definition:
 
 
 LOGIN_PROVIDERS = tuple(map(_definition, KINDS))
+"""The API types for the settings of login providers, one type for each kind of provider."""

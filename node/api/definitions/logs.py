@@ -38,8 +38,12 @@ MAX_NAMED = 200
 MAX_FILE_BYTES = 16 * 1024 * 1024
 """Largest log download; the oldest lines are dropped to stay within it."""
 MAX_BUFFERED_BYTES = 128 * 1024 * 1024
-"""Memory limit for all downloads in progress; beyond it, those larger than SMALL_BYTES are refused."""
+"""Most bytes that all log downloads in progress may hold in memory together.
+
+While the limit is exceeded, a download that grows beyond SMALL_BYTES is refused.
+"""
 SMALL_BYTES = 1024 * 1024
+"""The size up to which a log download is never refused for lack of memory."""
 READ_TIMEOUT = 60.0
 """Seconds in which the log for a download must be read, or the request fails."""
 _MOMENT = "milliseconds since the epoch, or the `time` of a line: then later lines only"

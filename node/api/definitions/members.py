@@ -23,7 +23,8 @@ _ROLES = ("member", "owner", "readonly", "restricted")
 def members_of(call: Call, wanted: Sequence[Mapping[str, Any]]) -> tuple[Member, ...]:
     """Convert `wanted`, the member list of a request, to `Member` records with new uuids.
 
-    Raises ApiError if no member is an owner.  Only a caller without an account may pass an empty list.
+    Raises ApiError if no member is an owner.  The one exception is an empty list from a caller without an account,
+    which is accepted.
     """
     members = tuple(
         Member(

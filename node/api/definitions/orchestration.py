@@ -81,9 +81,10 @@ async def check_no_contents(call: Call, row: Environment) -> None:
 
 
 def drain_waits_for(state: State, row: Host) -> str:
-    """Return why Kubernetes or Swarm still needs a host that is being drained; "" if nothing is awaited.
+    """Return why Kubernetes or Swarm still needs the host `row`, so that the host's drain must wait; else "".
 
-    The result is also "" for the environment's only control-plane host, since no other host could take over.
+    A drain never waits for a host that is down.  Nor does it wait for the environment's only control-plane host, since
+    no other host could take over.
     """
     return "" if row.drain is None or not row.up or is_only_control(state, row) else why_needed(state, row)
 

@@ -225,3 +225,4 @@ _BALANCERS = (
 )
 
 PAYLOADS: tuple[Definition, ...] = (SECONDARY_LAUNCH_CONFIG, *_SERVICES, *_STACKS, *_CONTAINERS, *_BALANCERS)
+"""All API types of this module."""

@@ -16,6 +16,7 @@ from node.state.tables.accounts import MAX_PREFERENCES
 from node.state.tables.members import find_account
 
 NAME_CHARS = "a-zA-Z0-9._-"
+"""The characters allowed in a preference's name, as the inside of a regex character class."""
 
 
 class Preference(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemK
 
 
 def may_see_problem(call: Call, row: Problem) -> bool:
+    """Return whether the caller may see the problem `row`, given the request's environment and the caller's kind."""
     return row.concerns(call.scope, is_admin=call.caller.kind == "admin")
 
 

@@ -60,6 +60,10 @@ def _only_read(letters: str | None) -> str | None:
 
 
 def may_act(definition: Definition, action: Action, role: Role) -> bool:
-    """Whether a role may run an action."""
+    """Return whether `role` may run `action` on resources of the type `definition`.
+
+    Every role may run ACTIONS_FOR_ALL_ROLES.  Other actions are denied to `readonly` and `readAdmin`, and to
+    `restricted` on the types that it can only read.
+    """
     only_reads = role in ("readonly", "readAdmin") or (role == "restricted" and definition.id in _GUARDED)
     return action.name in ACTIONS_FOR_ALL_ROLES or not only_reads

@@ -98,9 +98,11 @@ ENABLE_INPUT = Definition(
     fields={**_PROOFS, "secret": _KEY},
     acl={"admin": "c", "user": "c"},
 )
+"""The request body of `enable`: the password, the TOTP secret from `prepare`, and a code made with that secret."""
 DISABLE_INPUT = Definition(
     id="disableSecondFactorInput", plural="disableSecondFactorInputs", fields=_PROOFS, acl={"admin": "c", "user": "c"}
 )
+"""The request body of `disable`: the password, and a TOTP code or recovery code."""
 SETUP = Definition(
     id="secondFactorSetup",
     plural="secondFactorSetups",
@@ -133,5 +135,10 @@ SECOND_FACTOR = Definition(
     identify=lambda row: format_id("account", row.id),
     keeps_admin_rights=True,
 )
+"""The second-factor status of one account.
+
+The account itself calls `prepare` and then `enable` to turn the factor on, and `disable` to turn it off.  With `reset`,
+an administrator turns off the factor of another account, without a code.
+"""
 SECOND_FACTORS = (SECOND_FACTOR, SETUP, ENABLE_INPUT, DISABLE_INPUT)
 """All API types of this module."""

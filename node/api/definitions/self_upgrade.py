@@ -134,6 +134,11 @@ UPGRADE_ACTIONS = (
         when=lambda call, row: row.upgrade is not None and row.upgrade.state == "upgraded",
     ),
 )
+"""The `cluster` actions that upgrade Corral.
+
+`upload` sends one part of the wheel, and `upgrade` then starts the upgrade with that wheel.  `rollback` returns to the
+previous release.  `finishupgrade` confirms the upgrade, after which no rollback is possible.
+"""
 CLUSTER_UPGRADES = (
     Definition(
         id="wheelPart",

@@ -72,10 +72,11 @@ _EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
 
 
 def health_of(row: Service, condition: Condition) -> str | None:
-    """Return a service's `healthState`, or None if the service is not meant to be running.
+    """Return a service's API field `healthState`, or None if the service is not meant to be running.
 
-    `condition` summarizes how the service's containers are doing; `down` and `degraded` decide the result.  Otherwise
-    the health checks decide, and without those the service's lifecycle state.
+    `condition` summarizes how the service's containers are doing.  The condition `down` gives `unhealthy`, and
+    `degraded` gives `degraded`.  For any other condition, the result is that of the service's health checks.  If there
+    is no such result, it is derived from the service's lifecycle state.
     """
     if not STATE_TRAITS[row.state].runs:
         return None

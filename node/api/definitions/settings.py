@@ -60,6 +60,7 @@ DEFAULTS = {
     SHARED_SETTING: "",
     "vm.enabled": "false",
 }
+"""The default value of each known setting, by the setting's name."""
 PUBLIC = frozenset({
     "api.host", "api.ui.index", "catalog.url", "cattle.version", "docker.machine.version", "engine.install.url",
     "help.enabled", "rancher.compose.darwin.url", "rancher.compose.linux.url", "rancher.compose.version",

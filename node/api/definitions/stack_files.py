@@ -49,17 +49,22 @@ if TYPE_CHECKING:
     _Plan = tuple[list[PlanEntry], tuple[str, ...]]
 
 MAX_SERVICES = 200
+"""Most services in a stack's compose files."""
 MAX_VALUES = 20_000
 """Most YAML values in a stack's compose files."""
 MAX_PORT_SEARCHES = 20
-"""Most searches of all hosts for free ports.
+"""Most searches for free host ports that the services of one stack may require; each search covers all hosts.
 
-A service needs one for each address that it binds, and one if it lets the cluster choose a public port.
+A service needs one search for each host address to which it binds ports, and one more if it lets the cluster choose a
+public port without naming an address.
 """
 MAX_RULES = 500
 """Most routing rules of all load balancers in a stack."""
 MAX_DEPENDENCY_STEPS = 40_000
-"""The limit on services times dependencies: the check for cycles may follow all dependencies per service."""
+"""The largest allowed product of a stack's number of services and its total number of dependencies.
+
+This bounds the check for dependency cycles, which may follow all dependencies once for each service.
+"""
 
 _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",), "route": ROUTING}
 

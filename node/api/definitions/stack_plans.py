@@ -30,6 +30,7 @@ from node.state.traffic.domains import format_domain
 from node.state.units import launches_of
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
+"""The names of the query parameters that ask for a plan, and for a change only if its plan is unchanged."""
 
 
 class StackPlan(msgspec.Struct, frozen=True):

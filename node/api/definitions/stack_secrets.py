@@ -119,10 +119,11 @@ class StackSecrets:
         return is_equal
 
     def check_old_data(self, services: Iterable[ServiceConfig]) -> None:
-        """Raise ApiError if a removed stack of this name left volumes behind and had other passwords.
+        """Raise ApiError if the new stack would meet the data of a removed stack, but with different passwords.
 
-        A database in such a volume would keep its old password.  `services` are those of the new stack.  Call this
-        after `extract_passwords`.
+        This happens if a removed stack of the same name has left volumes and password secrets behind, and the new
+        answers differ from those secrets.  A database in such a volume would still expect its old password.  `services`
+        are those of the new stack.  Call this after `extract_passwords`.
         """
         if not self._unmatched_old_secrets:
             return

@@ -83,8 +83,9 @@ def redeploy_values(stack: Stack, number: int | None = None) -> Values | None:
     """Return the progress of the stack's latest redeploy, or None if there has been none.
 
     A redeploy resolves the image tags again and upgrades the services whose image has changed.  Redeploys are numbered
-    consecutively.  With `number`, report that redeploy: as `requested` if it has not begun, and otherwise by the latest
-    one that has begun, since older ones are not kept.
+    consecutively, and a client may pass `number` to follow a particular one.  If that redeploy has not begun, the
+    result has the state `requested`.  Otherwise the result describes the latest redeploy that has begun, which may have
+    a higher number, because older ones are not kept.
     """
     redeploy = stack.redeploy
     is_waiting = stack.redeploy_request is not None if number is None else number >= next_number(stack)

@@ -87,6 +87,11 @@ BACKUP_ACTIONS = (
         when=lambda call, row: row.is_paused,
     ),
 )
+"""The `cluster` actions for backups.
+
+`backup` downloads an encrypted backup.  After a restore, `planresume` shows what resuming would do, and `resume` ends
+the cluster's pause.
+"""
 STATE_BACKUPS = (
     Definition(
         id="stateBackupInput",

@@ -199,7 +199,11 @@ CONTAINER_STREAMS = (
 
 
 def why_access_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
-    """Return why the holder of a ticket may no longer use what it has opened, or None if it may."""
+    """Return why the holder of a ticket may no longer use the ticket's connection; None if access is still allowed.
+
+    `claims` are the ticket's claims.  The holder's credentials and role are checked again, against `state` at the time
+    `now_ms` (epoch milliseconds).
+    """
     holder = claims[HOLDER]
     caller = reauthenticate(msgspec.convert(holder["caller"], Caller), state, now_ms)
     stats = claims.get(STATS, {})
@@ -216,9 +220,9 @@ def why_access_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str
 
 
 def why_no_shell(index: Index, claims: Mapping[str, Any]) -> str | None:
-    """Return why a ticket's holder may no longer exec in its container, or None if that is still allowed.
+    """Return why a ticket's holder may no longer exec in the ticket's container, or None if that is still allowed.
 
-    Only the role `restricted` is refused, for containers through which it could influence a host.
+    Only a holder with the role `restricted` is ever refused, and only if the container can influence a host.
     """
     state, caller = index.state, msgspec.convert(claims[HOLDER]["caller"], Caller)
     roles = () if caller.account_id is None else roles_in(state, caller.account_id, claims[HOLDER]["environmentId"])
@@ -232,7 +236,7 @@ _OWNERS = "a host's Docker is root there: only owners of the environment and adm
 
 
 def why_no_docker(state: State, caller: Caller, host: Host | None) -> str | None:
-    """Return why a caller may not connect to a host's Docker, or None if it may."""
+    """Return why `caller` may not connect to the Docker API of `host`, or None if that is allowed."""
     if host is None or host.removed is not None:
         return "the host is gone"
     if not docker_access.is_docker_open(state):
@@ -264,6 +268,7 @@ HOST_STREAMS = (
         status=200,
     ),
 )
+"""The host action `dockersocket`, which returns a ticket for a websocket to the host's Docker API."""
 
 
 def _stats(path: str, kind: str, what: str) -> Callable[[Call, Any], SocketAccess | None]:
@@ -315,7 +320,11 @@ def stats_subject_exists(state: State, claim: Mapping[str, Any]) -> bool:
 
 
 def find_stats_sources(state: State, claim: Mapping[str, Any]) -> dict[int, tuple[tuple[int, ...], bool]]:
-    """Return what a ticket's STATS `claim` covers: host id → (container ids, whether the host's own stats)."""
+    """Return the hosts that must be asked for the stats that a ticket's STATS `claim` covers.
+
+    The result maps each host id to a pair: the ids of the containers whose stats are wanted from that host, and whether
+    the stats of the host itself are wanted.
+    """
     kind, row_id = claim.get("kind"), claim.get("id")
     if claim.get("of") == "hosts":
         return {

@@ -62,6 +62,7 @@ SWARM_ACTIONS = (
     Action("planswarmrecovery", _STATES, output="swarmRecovery", answer=_plan, status=200, when=_has_swarm),
     Action("recoverswarm", _STATES, input="swarmRecovery", output="project", command=_recover, when=_has_swarm),
 )
+"""The environment actions `planswarmrecovery`, which changes nothing, and `recoverswarm`, which starts recovery."""
 SWARM_RECOVERY = Definition(
     id="swarmRecovery",
     plural="swarmRecoveries",

@@ -71,7 +71,11 @@ def upgrade_values(row: Service) -> Values | None:
 
 
 def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeToService:
-    """Return the command for the action `upgrade`, by the request's in-service or to-service strategy."""
+    """Return the command for the action `upgrade` on the service `row`.
+
+    If the request body `data` has a `toServiceStrategy`, the result is a to-service upgrade.  Otherwise `data` must
+    have an `inServiceStrategy`.  Raises ApiError if a required field is missing.
+    """
     to_service = data.get("toServiceStrategy")
     if to_service is not None:
         if to_service.get("toServiceId") is None:
@@ -165,6 +169,7 @@ def _version_values(call: Call, row: LaunchVersion) -> Values:
 
 
 IMAGE_DIGESTS = define("map[string]", description="the digest of each image, or its id if it came from no registry")
+"""The schema of the API field `imageDigests`, which services and launch versions share."""
 
 LAUNCH_VERSION = Definition(
     id="launchVersion",

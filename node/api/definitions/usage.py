@@ -43,3 +43,4 @@ async def _write(call: Call, row: Host | Container | Service) -> Response:
 
 
 USAGE_FILE = File("usage", JSON, "usage.json", _write)
+"""The link `usage`, which returns the samples as JSON; the query parameter `period` is `hour` (default) or `day`."""

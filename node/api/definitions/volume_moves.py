@@ -108,6 +108,7 @@ MOVE_ACTIONS = (
     Action("movevolumes", _LIVE, input="volumeMoveInput", output="host", command=_move, when=_has_others),
     Action("cancelvolumemove", _LIVE, input="volumeMoveCancel", output="host", command=_cancel, when=_has_moves),
 )
+"""The actions of the source host that plan, start and cancel a move of its volumes to another host."""
 _MOVES = (
     "groups of volumes that move together: `volumes`, the `containers` that stop, and `toHostId` or `why` they cannot "
     "move"

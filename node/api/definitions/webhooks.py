@@ -23,6 +23,7 @@ from node.http.server.errors import ApiError
 from node.model import RedeployStatus, Stack, State, Webhook
 
 PATH = "/v1-webhooks"
+"""The path prefix of the secret webhook URLs."""
 
 
 class WebhookRow(msgspec.Struct, frozen=True):
@@ -108,6 +109,7 @@ REDEPLOY = Definition(
     },
     acl={"admin": "", "project": ""},
 )
+"""The API type that shows the progress of a stack's redeploy."""
 REDEPLOY_STEP = Definition(
     id="redeployStep",
     plural="redeploySteps",

@@ -39,6 +39,7 @@ def _worst(conditions: Collection[Condition]) -> Condition:
 
 
 def container_condition(call: Call, row: Container) -> Condition:
+    """Return the condition of the container `row`; `unknown` if its host's last report cannot be trusted."""
     return condition_of(call.state, row, call.node.lost() if call.node.replica.stale_since is not None else ())
 
 

@@ -31,6 +31,12 @@ from node.state.traffic.domains import (
 from node.state.traffic.traefik import read_labels
 
 DomainState = Literal["active", "activating", "degraded", "inactive"]
+"""Whether requests for a domain reach its service.
+
+`active`: the balancer and the service are ready.  `activating`: the balancer does not exist yet, or the balancer or the
+service is still changing and not ready.  `degraded`: one of the two has no ready container for another reason, or the
+balancer has trouble on some host.  `inactive`: the balancer or the service is stopped.
+"""
 _BALANCER = f"{BUILT_IN_STACK}/{BUILT_IN_SERVICE}"
 
 
@@ -127,7 +133,10 @@ def _with_traefik(index: Index) -> Generator[None, None, set[int]]:
 
 
 def label_warnings(call: Call, row: Service) -> list[str]:
-    """Return warnings about a service's Traefik labels that are not honoured; none if the environment has Traefik."""
+    """Return warnings about those Traefik labels of the service `row` that Corral does not honour.
+
+    The list is empty if the environment runs Traefik itself, because Corral then leaves the labels to Traefik.
+    """
     asked = read_labels(row.launch)
     if (
         not (asked.domains or asked.warnings)

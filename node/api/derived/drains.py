@@ -10,8 +10,14 @@ from node.state.jobs import has_ended
 from node.state.service_states import STEADY_STATES
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
-"""`waiting`: the container cannot move now. `stopped`: the drain's deadline has passed."""
+"""How far one container is in leaving a host that is being drained.
+
+`waiting`: the container cannot move at the moment.  `moving`: it is being replaced on another host, or is stopping.
+`staying`: it is pinned to this host, and the drain does not wait for it.  `stopped`: the drain's deadline has passed,
+and the container no longer runs.
+"""
 ContainersByService = Mapping[int, Sequence[Container]]
+"""The containers of each service, on all hosts, by service id."""
 
 
 def drain_values(
@@ -46,7 +52,11 @@ def drain_values(
 
 
 def pods_left(state: State, host: Host) -> Sequence[LeftPod]:
-    """Return the Kubernetes pods left on a drained host, or a placeholder until the host has reported them."""
+    """Return the Kubernetes pods that are still on `host`, which is being drained.
+
+    Until the host has reported its pods, the result is one placeholder entry.  The result is empty if the host is down
+    or does not run Kubernetes.
+    """
     status = host.orchestrator
     if status is None or not host.up or state.environments[host.environment_id].orchestration != "kubernetes":
         return ()

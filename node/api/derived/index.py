@@ -65,7 +65,11 @@ class Index:
         return self._tables[table].grouped("environment_id").get(environment_id, ())
 
     def precompute(self, work: Work[Any], *of: Any) -> Iterator[None]:
-        """Compute and cache `work(index, *of)`, yielding at its checkpoints; `found` then returns the result."""
+        """Compute `work(index, *of)` step by step, and cache the result for `found`.
+
+        This is a generator: it yields None wherever `work` does, so that the caller can let other tasks run.  `of`
+        holds further arguments for `work`, such as a host id, and is part of the cache key.
+        """
         key = (work, *of)
         while key not in self._found:
             running = self._running.pop(key, None) or work(self, *of)
@@ -78,7 +82,10 @@ class Index:
             yield None
 
     def found(self, work: Work[T], *of: Any) -> T:
-        """Return the cached result of `work(index, *of)`, finishing the computation without checkpoints if needed."""
+        """Return the result of `work(index, *of)`, from the cache if possible.
+
+        If `precompute` has not finished that result, the rest is computed now, without letting other tasks run.
+        """
         for _ in self.precompute(work, *of):
             pass
         result: T = self._found[work, *of]
@@ -90,7 +97,7 @@ class Index:
 
     @cached_property
     def protection(self) -> Protection:
-        """The rows that members with the role `restricted` may not change, because they can influence a host."""
+        """The rows that members with the role `restricted` may not change, because these rows can influence a host."""
         return self._watch.protection_in(self.state)
 
     @property

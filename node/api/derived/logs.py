@@ -39,7 +39,7 @@ class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_default
     times: bool = True
     """Whether the lines are sent with their timestamps."""
     containers: frozenset[int] = frozenset()
-    """For kind `project`: the ids of the containers to read, each until it has stopped permanently."""
+    """For kind `project`: the ids of the containers to read.  A container is read until it has stopped for good."""
     services: frozenset[int] = frozenset()
     """For kind `project`: the ids of the services to read."""
 
@@ -57,6 +57,12 @@ class LogFrame(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 LogEventName = Literal["began", "ended", "unavailable", "limited"]
+"""The kinds of status frames in a log stream.
+
+`began`: a new or restarted container has started, and its lines follow.  `ended`: the container has exited or was
+removed; `began` follows if it starts again.  `unavailable`: the container's log cannot be read at the moment.
+`limited`: there are too many containers, so only some of them are read.
+"""
 
 
 class LogEvent(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):

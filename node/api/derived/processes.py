@@ -25,9 +25,9 @@ class Process:
     start: tuple[str, ...]
     """The states in which the transition can begin."""
     through: tuple[str, ...]
-    """The states while it runs; `transitioning` is then `yes`."""
+    """The states that the resource has while the transition runs; its API field `transitioning` is then `yes`."""
     done: tuple[str, ...]
-    """The states in which it can end."""
+    """The states in which the transition can end."""
     later: str | None = None
     """Why Corral does not support the process; None if it does."""
 

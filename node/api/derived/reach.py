@@ -21,7 +21,11 @@ def is_container_running(call: Call, row: Container) -> bool:
 
 
 def isolated_since(call: Call) -> int | None:
-    """Return when this node lost the Raft leader (epoch ms), if it reaches no majority of voters; else None."""
+    """Return since when this node is cut off from the cluster, in epoch milliseconds; None if it is not.
+
+    A node is cut off if it knows no Raft leader and cannot reach a majority of the voters.  The result is the time at
+    which it lost the leader.
+    """
     view = call.consensus
     return view.stale_since if 0 < len(view.voters) <= 2 * len(_unreachable_voters(call)) else None
 

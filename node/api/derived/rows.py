@@ -242,7 +242,7 @@ def _unmounted_volume(host: Host, name: str) -> Volume:
 
 
 VolumeLister = Callable[[int], Iterable[str]]
-"""Takes a host id, and returns the names of the Corral-made volumes that exist in that host's Docker."""
+"""A function that takes a host id, and returns the names of the Docker volumes that Corral has created there."""
 
 
 def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dict[int, Volume]:
@@ -256,7 +256,10 @@ def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dic
 
 
 def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterator[Volume | None]:
-    """Yield the volumes of a host ordered by id, with pauses."""
+    """Yield the volumes of a host ordered by id, with pauses.
+
+    These are the volumes that the cluster state knows, and the further ones that `on_disk` lists for the host.
+    """
     yield from index.precompute(volumes_on, host_id)
     found = index.found(volumes_on, host_id) | _untracked_volumes(index, host_id, on_disk)
     yield from map(found.get, sorted(found))
@@ -269,7 +272,7 @@ def all_volumes(index: Index, on_disk: VolumeLister = lambda host_id: ()) -> Ite
 
 
 def find_volume(index: Index, number: int, on_disk: VolumeLister = lambda host_id: ()) -> Volume | None:
-    """Return the volume with this id, without listing those of other hosts."""
+    """Return the volume whose id is `number`, or None.  Only the host that is encoded in the id is searched."""
     known = index.found(volumes_on, host_of_volume(number)).get(number)
     if known is not None and known.removed is None:
         return known
@@ -360,7 +363,10 @@ def host_part(host: Host, what: str) -> HostPart:
 
 
 def labels_of(index: Index) -> Generator[None, None, dict[int, Label]]:
-    """Return all user labels by id, without Corral's own labels of containers."""
+    """Return the labels of all hosts and containers by label id, as the return value of a generator with pauses.
+
+    For containers, only the labels in the launch config count, and not those that Corral adds.
+    """
     holders = defaultdict[tuple[int, str, str], tuple[list[Host], list[Container]]](lambda: ([], []))
     steps = count(1)
     for host in index.rows("hosts"):
@@ -385,6 +391,7 @@ def labels_of(index: Index) -> Generator[None, None, dict[int, Label]]:
 
 
 def label_id(environment_id: int, name: str, value: str) -> int:
+    """Return the numeric id of the label `name`=`value` in an environment; all nodes compute the same id."""
     return digest_id("label", environment_id, name, value)
 
 

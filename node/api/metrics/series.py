@@ -56,6 +56,7 @@ HELP = {
     "corral_problem_start_time_seconds": "When a problem began that does not follow from another. Sent by one host.",
     "corral_metrics_dropped_series": "Series that were left out of this scrape, since there are too many.",
 }
+"""The help text of each exported metric, by the metric's name."""
 _DNS_RESULTS = ("answered", "forwarded", "refused", "unanswerable", "dropped", "failed")
 
 Series = tuple[str, Mapping[str, str], float]

@@ -44,7 +44,7 @@ def _filter_input(name: str, spec: Json, modifiers: Any, used: Any) -> Markup:
 
 
 def create_form(body: Json, schema: Json | None, find: SchemaLookup) -> Markup:
-    """Return a form for a POST to this collection, if the caller may create one."""
+    """Return a form that creates a resource in the collection `body` with a POST, if the caller may do so."""
     if schema is None or "POST" not in schema.get("collectionMethods", ()):
         return EMPTY
     if (schema.get("links") or {}).get("collection") not in (None, body["links"]["self"]):
@@ -55,7 +55,7 @@ def create_form(body: Json, schema: Json | None, find: SchemaLookup) -> Markup:
 
 
 def edit_form(body: Json, schema: Json | None, find: SchemaLookup) -> Markup:
-    """Return a form for a PUT; the script sends only changed fields."""
+    """Return a form that edits the resource `body` with a PUT; the browser sends only the changed fields."""
     if schema is None or "PUT" not in schema.get("resourceMethods", ()):
         return EMPTY
     fields = {name: spec for name, spec in schema["resourceFields"].items() if spec.get("update")}

@@ -57,9 +57,10 @@ def has_ticket(audited: AuditedRequest, keys: SigningKeys, now: int) -> bool:
 
 
 async def send_package(name: str = wheels.NAME) -> Response:
-    """Return Corral's wheel as a download named `name`; any but the default name gets the dependencies' archive.
+    """Return an HTTP response that downloads either Corral's wheel or the zip archive of its dependencies.
 
-    Raises ApiError 404 if this node cannot build the file.
+    `name` selects the file and becomes the download's file name: `wheels.NAME` for the wheel, `wheels.DEPENDENCIES` for
+    the archive. Raises ApiError 404 if this node cannot build the file.
     """
     try:
         package = await trio.to_thread.run_sync(wheels.make_wheel if name == wheels.NAME else wheels.make_dependencies)

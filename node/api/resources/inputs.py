@@ -56,7 +56,7 @@ def _is_unnamed(name: str, spec: Field, value: Any, mode: Mode) -> bool:
 
 
 def may_set(spec: Field, mode: Mode, role: str) -> bool:
-    """Whether a role may set the field."""
+    """Return whether a caller with `role` may set the field `spec` when creating or updating a resource (`mode`)."""
     if mode == "update":
         return spec.update
     return spec.create and (role in ADMIN_ROLES or not spec.admin_create)

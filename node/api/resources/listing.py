@@ -37,11 +37,13 @@ from node.runtime.checkpoints import RENDERED_AT_A_TIME, with_checkpoints
 DEFAULT_LIMIT = 100
 """Rows per page if the query has no `limit`."""
 MAX_LIMIT = 10_000
+"""Maximum rows per page; a larger `limit` is reduced to this."""
 MAX_FILTERS = 32
+"""Maximum number of filters in one query."""
 MAX_VALUE = 4096
 """The longest value of a filter; no field that can be filtered is longer."""
 LONG_TEXT = 4096
-"""After a filter has matched a text of more characters than this, other tasks get to run."""
+"""Length in characters above which a field is slow to filter, so other tasks get to run after each match."""
 
 SORTED_AT_A_TIME = 8192
 """Rows that are sorted, or merged, in one step."""

@@ -97,7 +97,7 @@ async def prepare(call: Call, definition: Definition, text: str | None, method: 
 
 
 async def read_collection(call: Call, definition: Definition, params: Params) -> Json:
-    """GET /TYPE."""
+    """Handle GET /TYPE: return the type's resources, filtered, sorted and paged as the query's `params` ask."""
     require_permission(call, definition, "r", "GET")
     if definition.is_socket:
         url = call.urls.collection(definition.plural).replace("http", "ws", 1)
@@ -107,7 +107,7 @@ async def read_collection(call: Call, definition: Definition, params: Params) ->
 
 
 async def read_one(call: Call, definition: Definition, text: str, params: Params) -> Json:
-    """GET /TYPE/ID."""
+    """Handle GET /TYPE/ID: return one resource, shaped by the query parameters `fields` and `include`."""
     require_permission(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     only = chosen_fields(call, definition, values_named(params, "fields"))
@@ -142,7 +142,7 @@ def _headers_of(file: File) -> tuple[tuple[str, str], ...]:
 
 
 def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> Submission:
-    """POST /TYPE."""
+    """Plan POST /TYPE: validate the body, and return the Submission that creates the resource."""
     require_permission(call, definition, "c", "POST")
     if definition.create is None:
         not_allowed("POST", definition)
@@ -151,7 +151,10 @@ def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> 
 
 
 def plan_create_child(call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]) -> Submission:
-    """POST /TYPE/ID/LINK: create a child that refers to the parent."""
+    """Plan POST /TYPE/ID/LINK, which creates a resource of the type that the link `name` leads to.
+
+    The new resource's reference to its parent is set to the resource in the URL.
+    """
     row = find_row(call, definition, text)
     link = link_named(definition, name)
     if link is None:
@@ -176,7 +179,7 @@ def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str
 
 
 def plan_delete(call: Call, definition: Definition, text: str) -> Submission | Json:
-    """DELETE /TYPE/ID; if the resource is being removed already, return it as it is."""
+    """Plan DELETE /TYPE/ID. If the resource's removal has already begun, return the resource as the response."""
     require_permission(call, definition, "d", "DELETE")
     row = find_row(call, definition, text)
     definition = definition_for_changes(row, definition)

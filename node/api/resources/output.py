@@ -123,7 +123,7 @@ def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozen
 
 
 def collection_url(call: Call, definition: Definition) -> str:
-    """Return the URL of a type's collection in the request's scope. That of projects is never scoped."""
+    """Return the URL of a type's collection in the request's scope; for projects it is always `/v1/projects`."""
     if definition is PROJECT:
         return f"{call.urls.base}/v1/projects"
     return call.urls.collection(definition.plural)
@@ -213,6 +213,7 @@ def is_visible(call: Call, definition: Definition) -> bool:
 
 
 def is_listable(call: Call, definition: Definition) -> bool:
+    """Whether the type has a collection, and the caller may read that collection."""
     return "r" in rights(call, definition) and (definition.rows is not None or definition.id == "schema")
 
 
@@ -360,7 +361,10 @@ def _pieces(rows: list[msgspec.Raw]) -> Iterator[memoryview | None]:
 
 
 async def embed(call: Call, definition: Definition, row: Any, names: Iterable[str], writer: ResourceWriter) -> Values:
-    """Return the linked resources for `include=`, by the names of their links."""
+    """Render the resources that `row` links to, for the query parameter `include=`; return them by link name.
+
+    `names` are the links to follow; unknown and hidden links are skipped. `writer` enforces the response's size limit.
+    """
     embedded: Values = {}
     for name in names:
         link = link_named(definition, name)

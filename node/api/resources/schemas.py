@@ -35,7 +35,7 @@ def modifiers_of(spec: Field) -> tuple[str, ...]:
 
 
 def render_schema(call: Call, definition: Definition) -> Json:
-    """Return a schema for the caller's role."""
+    """Return the schema of one API type as JSON, limited to what the caller's role may use."""
     letters = rights(call, definition)
     role = role_for(call, definition)
     links = {"self": f"{call.urls.collection('schemas')}/{definition.id.lower()}"}

@@ -46,7 +46,10 @@ class ChangedResource(msgspec.Struct, frozen=True):
 
 
 async def diff_states(old: State, new: State) -> list[Change]:
-    """Return a Change for each row that differs between two states; for when no changes were recorded."""
+    """Compare two states, and return a Change for each row that was added, changed or deleted.
+
+    This is the fallback for a new state that arrives without a list of its changes.
+    """
     found: list[Change] = []
     for table in TABLES:
         known: dict[int, Any] = getattr(old, table)
@@ -61,9 +64,10 @@ async def diff_states(old: State, new: State) -> list[Change]:
 
 
 def affected_resources(call: Call, changes: Iterable[Change], before: State | None = None) -> Iterable[ChangedResource]:
-    """Yield once each resource whose representation `changes` affect, except those whose rows no longer exist.
+    """Yield the API resources whose JSON is affected by `changes`, without duplicates.
 
-    `before` is the state before the changes, if known; it is used to find resources that are affected indirectly.
+    Resources whose rows no longer exist are left out; `find_gone` reports those. `before` is the state before the
+    changes, if known; it is used to find resources that are affected indirectly.
     """
     seen: set[tuple[str, int]] = set()
     touched = list[Change]()

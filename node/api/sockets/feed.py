@@ -101,6 +101,7 @@ class Subscriber:
         """Whether the client must be disconnected to list everything again; `why_behind` is the reason it is told."""
         self.why_behind = "too far behind"
         self.is_ping_due = subscription.is_indexed
+        """Whether a ping must be sent at once, without waiting for the ping interval."""
         self.lost: str | None = None
         """Why the subscriber was disconnected; None while it is connected."""
         self.backlog_bytes = 0
@@ -124,7 +125,7 @@ class Subscriber:
         self._has_pending.set()
 
     def end(self, why: str) -> None:
-        """Disconnect the subscriber."""
+        """Drop the unsent events and mark the subscriber for disconnection; its client is told the reason `why`."""
         self.lost, self._frames = why, {}
         self._has_pending.set()
 
@@ -189,7 +190,7 @@ class Feed:
 
     @property
     def published_index(self) -> Index:
-        """The log entry up to which subscribers have all changes, or have them in their backlogs."""
+        """The Raft log index up to which all changes have been sent to the subscribers or queued for them."""
         if not self._is_publishing and not self._wakeup.is_set():
             self._published_index = self._log_index()
         return self._published_index
@@ -211,7 +212,7 @@ class Feed:
         self._wakeup.set()
 
     def note_reach(self, state: State, nodes: Collection[NodeId]) -> None:
-        """Publish the hosts of `nodes` again, because they have become reachable or unreachable.
+        """Queue change events for the hosts of `nodes`, which have just become reachable or unreachable.
 
         Reachability shows in the API but is not in the state, so `note` would miss it.
         """

@@ -53,9 +53,10 @@ class RewrittenHead(msgspec.Struct, frozen=True):
 
 
 async def copy_body(response: ResponseReader, answer: RewrittenHead, write: Callable[[bytes], Awaitable[None]]) -> None:
-    """Stream the body of `response` to `write`, in chunks if `answer`, the head sent to the client, says so.
+    """Copy the body of the upstream `response` to the client by calling `write`.
 
-    Chunk extensions, trailers and any data after the body are dropped.
+    `answer` is the head that the client was sent; it decides whether the body gets chunked encoding. Chunk extensions,
+    trailers and any data after the body are dropped.
     """
     while data := await response.receive():
         await write(render_chunk(data) if answer.is_chunked else data)

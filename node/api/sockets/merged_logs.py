@@ -49,7 +49,10 @@ MAX_FOLLOWED = 64
 REPLY_TIMEOUT = 3.0
 """Seconds for which an unresponsive host may hold up the lines of other containers."""
 FULL_READ_TIMEOUT = 30.0
-"""Replaces REPLY_TIMEOUT for an environment-level (`project`) query without `follow`, which must miss no line."""
+"""Seconds to wait for an unresponsive host, instead of REPLY_TIMEOUT, in a query that must miss no line.
+
+That is a query of the kind `project` (the API's word for an environment) without `follow`.
+"""
 MIN_POLL_INTERVAL = 1.0
 """Shortest time between two scans for new containers, in seconds."""
 IDLE_POLL_INTERVAL = 10.0
@@ -134,10 +137,10 @@ class MergedLogs:
         self._replica = replica
 
     async def read(self, query: LogQuery, give: FrameSink) -> None:
-        """Pass the logs that `query` selects to `give`, in batches of frames.
+        """Read the logs that `query` selects, and call `give` with each batch of frames.
 
-        Return after the existing lines or, with `query.follow`, once the selected containers and services can produce
-        no more.
+        Without `query.follow`, return once the existing lines are delivered. With it, also deliver new lines, and
+        return only when the selected containers and services can produce no more.
         """
         await _LogSession(self._streams, self._replica, query, give).run()
 

@@ -41,6 +41,7 @@ MAX_PER_CALLER = 128
 API keys without an account share one such limit per environment and role.
 """
 CONNECT_TIMEOUT = 4.0
+"""Seconds that one host gets to connect to the orchestrator's API before the next host is tried."""
 ROLE_CHECK_INTERVAL = 1.0
 """Seconds between checks that the caller still has its role."""
 
@@ -59,7 +60,8 @@ class OrchestratorProxy:
     async def take(self, request: Request) -> Response | Tunnel:
         """Authorize a request whose body is still unread, and return the Tunnel that will forward it.
 
-        Return a Response instead for an error, and for Docker's `/info`, of which read-only roles get a stub.
+        In two cases nothing is forwarded, and the result is a finished Response: an error, and a request for Docker's
+        `/info` by a read-only role, which gets a fixed minimal answer.
         """
         try:
             proxied = await self._admit(request)

@@ -107,7 +107,10 @@ class ProxiedRequest:
 
     @property
     def is_harmless(self) -> bool:
-        """Whether the request needs no audit entry; in Swarm, every role may send such a request."""
+        """Whether the request counts as a plain read, and so gets no audit entry.
+
+        For Swarm this also decides access: read-only roles may send only harmless requests.
+        """
         reads = self.request.method in ("GET", "HEAD") and not self.upgrade
         if self.target.name == "swarm":
             return reads and self.length == 0 and _READS.match(self.target.plain_path) is not None
@@ -127,7 +130,7 @@ class ProxiedRequest:
 
 
 def parse_target(path: str) -> ProxyPath:
-    """Return the parts of a path, or raise ApiError."""
+    """Split a URL path of the form `/r/projects/ID/NAME/PATH`; raise ApiError 404 for any other path."""
     if (found := _PATH.match(path)) is None:
         raise ApiError("Not Found", "expected /r/projects/ID/kubernetes/… or /r/projects/ID/swarm/…")
     return ProxyPath(found[1], found[2], found[3], found[4] or "/")

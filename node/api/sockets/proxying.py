@@ -34,6 +34,7 @@ RECEIVE_BYTES = 32 * 1024
 IDLE_TIMEOUT = 300.0
 """Seconds of silence after which the connection to a container is closed."""
 WRITE_TIMEOUT = 30.0
+"""Seconds that one write to the client may take before the connection is given up."""
 
 
 class ContainerProxy(msgspec.Struct, frozen=True):
@@ -127,9 +128,10 @@ async def _forward(stream: StreamEnd, request: Request, data: bytes, client: _Cl
 
 
 async def receive_output(stream: StreamEnd, *, allow_empty: bool = False) -> bytes:
-    """Return the next bytes from a proxied server.  Raises StreamFailed at their end.
+    """Return the next bytes that the proxied server has sent; raise StreamFailed once `stream` has ended.
 
-    The other host sends empty output to confirm that it has connected; this is skipped unless `allow_empty` is set.
+    The host at the other end of `stream` sends an empty message to confirm that it has connected to the server. That
+    message is skipped, unless `allow_empty` is set: then it is returned as empty bytes.
     """
     while isinstance(message := await stream.receive(), ExecOutput):
         if message.data or allow_empty:

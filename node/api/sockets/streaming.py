@@ -70,6 +70,7 @@ COLUMNS, ROWS = 80, 24
 """The size of a terminal if the client does not set one."""
 _CONNECTION_LOST = Ended(error="the connection to its host broke off")
 STATS_INTERVAL = 1.0
+"""Seconds between two messages on a stats websocket."""
 POLL_INTERVAL = 2.0
 """Seconds between permission checks, and between scans for new containers and hosts to read stats from."""
 MAX_LINE_BYTES = 1024 * 1024

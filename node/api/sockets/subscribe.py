@@ -22,6 +22,7 @@ from node.ports import Replica
 from protocol.ids import Index, NodeId
 
 PING_INTERVAL = 5.0
+"""Seconds between two pings to a subscriber."""
 PING = '{"name":"ping"}'
 POLICY_VIOLATION = 1008
 """The websocket close code for an invalid subscription, or for a subscriber that the feed has dropped."""
@@ -42,7 +43,10 @@ def event_names(params: Params) -> frozenset[str]:
 
 
 def subscription_of(call: Call, params: Params) -> Subscription:
-    """Return what a subscriber asks for; ApiError if it names a type without events, or an unknown field."""
+    """Parse the query parameters of a subscribe request into a Subscription.
+
+    Raises ApiError if they name an unknown field, or a resource type for which there are no events.
+    """
     types: frozenset[str] | None = None
     for name in values_of(params, "resourceTypes"):
         types = (types or frozenset()) | _types_of(name)

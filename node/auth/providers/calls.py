@@ -24,8 +24,9 @@ CallLane = Literal["login", "search", "confirm", "set-up"]
 THREADS_PER_LANE = 8
 """Threads of one lane, including those whose callers have given up."""
 TIMEOUT = 25.0
+"""Seconds after which a call to a provider fails, including the time spent waiting for a thread."""
 VALID_MS = SESSION_MS
-"""How long an external account keeps its access after the provider last vouched for it."""
+"""Milliseconds for which an external account keeps its access after the provider last confirmed the user."""
 
 
 class ProviderSecretSealer(Protocol):

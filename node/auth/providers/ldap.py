@@ -64,7 +64,10 @@ class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The attribute of a user that names their groups."""
     user_enabled_attribute: str = ""
     user_disabled_bit_mask: int = 0
-    """The bits of `user_enabled_attribute` that mark a disabled user; with 0, a value such as `false` does."""
+    """The bits of `user_enabled_attribute` that mark a user as disabled.
+
+    If the mask is 0, the attribute is read as text instead, and values such as `false` or `disabled` mark the user.
+    """
     group_object_class: str = "posixGroup"
     group_name_field: str = "cn"
     group_search_field: str = "cn"
@@ -178,6 +181,7 @@ class _LdapProvider(ABC):
             self._require_users(connection)
 
     def log_in(self, login: str, password: str) -> ProviderUser:
+        """Verify a login name and password, and return the user with their groups; raises LoginRefused."""
         # A bind without a password is anonymous, and succeeds (RFC 4513, 5.1.2).
         if not login or not password or "\0" in password:
             raise LoginRefused("the name or the password is empty")

@@ -18,6 +18,7 @@ from node.runtime.logs import describe_error
 
 Encryption = Literal["ldaps", "starttls", "plain"]
 RESPONSE_TIMEOUT = 5
+"""Seconds to wait for a response from the LDAP server."""
 _START_TLS = "1.3.6.1.4.1.1466.20037"
 _SIZE_LIMIT_EXCEEDED = 4
 _NEEDS_TLS = (8, 13)

@@ -19,6 +19,7 @@ import msgspec
 from node.auth.providers.provider import ProviderError, Redirect, Step
 
 TIMEOUT = 10.0
+"""Timeout of one HTTP request to the OAuth server, in seconds."""
 MAX_RESPONSE_BYTES = 2 * 1024 * 1024
 MAX_NAME = 255
 """Maximum characters in a user's or group's id or name from a provider."""

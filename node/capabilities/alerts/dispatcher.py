@@ -76,10 +76,13 @@ class AlertSender:
         await self._run((row.scope, row.is_by_admin), _deliver, to, row.format, message, cluster)
 
     async def check(self, to: Destination, scope: int, *, is_by_admin: bool) -> None:
-        """Validate a destination without sending; raise DeliveryError for an invalid CA, or if no address is allowed.
+        """Validate the destination `to` without sending anything.
 
-        Internal addresses are allowed only with `is_by_admin`. Raises Unavailable if the thread pool of `scope` is
-        busy.
+        `scope` is the receiver's environment id, or CLUSTER_WIDE. `is_by_admin` says that an administrator has
+        configured the destination; only then may it be an internal address.
+
+        Raises DeliveryError if its CA certificate is invalid, or if its host has no allowed IP address. Raises
+        Unavailable if the thread pool for these receivers is busy.
         """
         self._check_room((scope, is_by_admin))
         await self._run((scope, is_by_admin), _check, to)

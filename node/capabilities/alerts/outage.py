@@ -81,10 +81,13 @@ class OutageAlerts:
     async def check(
         self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
     ) -> None:
-        """Run one poll: without a leader, start the due deliveries in `nursery`; with one, tell it what was sent.
+        """Run one poll: send the "no leader" alerts that are due, or report earlier ones to the new leader.
 
-        `problems` returns the cluster's current problems, and `now` is in milliseconds since the epoch. Survivors are
-        ordered by node id, and each waits `turn` seconds longer than the previous one before it sends.
+        While there is no leader, deliveries are started in `nursery`. Once there is a leader again, the alerts that
+        were sent are recorded in the cluster state, so that the leader can send their resolution.
+
+        `problems` returns the cluster's current problems, and `now` is in milliseconds since the epoch. Surviving hosts
+        are ordered by node id, and each waits `turn` seconds longer than the previous host before it sends.
         """
         if self._saved is None:
             self._saved = self._sent = await self._offload(self._load)

@@ -24,12 +24,12 @@ from node.state.tables.alerts import MAX_NOTIFIED, MAX_OUTBOX, MAX_TEXT
 SETTING = "alert.delay.seconds"
 """The name of the cluster setting for the delay."""
 DEFAULT_DELAY, MAX_DELAY = 60, 3600
-"""In seconds."""
+"""The default and the highest allowed value of the alert delay, in seconds."""
 FLAP_WINDOW, FLAP_COOLDOWN = 60, 15
-"""In multiples of the alert delay.
+"""Two periods for detecting flapping problems, both in multiples of the alert delay.
 
-A problem that recurs within FLAP_WINDOW of its resolution is flapping, and must then be absent for FLAP_COOLDOWN to
-count as resolved.
+A problem is flapping if it recurs within FLAP_WINDOW after it was resolved. A flapping problem counts as resolved only
+after it has been absent for FLAP_COOLDOWN.
 """
 MAX_LISTED = 10
 """Maximum number of problems listed in one message; the rest are only counted."""
@@ -44,7 +44,7 @@ def read_delay(value: str) -> int | None:
 
 
 def delay_ms(state: State) -> int:
-    """Return the configured delay."""
+    """Return the configured alert delay, in milliseconds."""
     return 1000 * (read_delay(state.settings.get(SETTING, "")) or DEFAULT_DELAY)
 
 
@@ -127,7 +127,11 @@ def _is_critical(group: Iterable[Problem]) -> bool:
 
 
 def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], now: int) -> list[list[Problem]]:
-    """Return the unsilenced problems that concern a receiver, each grouped with those that it causes."""
+    """Return the problems that the receiver `row` should hear of, as groups: a problem, then those that it causes.
+
+    Left out are problems that are silenced, are due to maintenance, or do not concern the receiver's environment. A
+    receiver for critical alerts only gets the groups that contain a critical problem.
+    """
     silenced = {
         (each.scope, each.problem)
         for each in state.alert_silences.values()

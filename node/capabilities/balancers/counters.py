@@ -15,6 +15,7 @@ from protocol.messages import Kind
 CACHE_TTL = 1.0
 """Seconds for which a status is cached, so that clients cannot keep the hosts busy."""
 REPLY_TIMEOUT = 2.0
+"""Seconds to wait for one host's counters."""
 MAX_QUERIED_HOSTS = 100
 
 

@@ -33,7 +33,9 @@ from node.ports import EngineError, ExecSpec, Offload, StreamingEngine
 RESPONSE_TIMEOUT = 5.0
 """Seconds to wait for a response on HAProxy's master socket."""
 CHECK_TIMEOUT = 30.0
+"""Seconds that `haproxy -c` may take to validate a new configuration."""
 RELOAD_TIMEOUT = 15.0
+"""Seconds to wait after a reload for a worker to run the new configuration."""
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 MAX_RESPONSE_CHUNKS = 16 * 1024
 """Maximum number of socket reads for one response."""
@@ -44,6 +46,7 @@ COMMANDS_AT_ONCE = 40
 IDLE_INTERVAL, BUSY_INTERVAL = 10.0, 0.5
 """Seconds between rounds while nothing changes, and while something is unfinished."""
 MIN_RELOAD_INTERVAL = 1.0
+"""Shortest time between two reloads, in seconds."""
 RETRY_AFTER = 2.0
 """Seconds until the next round after a disk or Docker error."""
 RECHECK_INTERVAL = 60.0
@@ -99,11 +102,12 @@ class Haproxy:
     async def prepare(self, wanted: BalancerLayout, finder: TargetFinder) -> None:
         """Write the configuration files before the container starts, or raise EngineError.
 
-        The accepted layout is used if there is one. A new container has none, and a reboot deletes it; then `wanted` is
-        written unchecked, since no HAProxy runs that could check it.
+        The accepted layout is written if there is one. Otherwise (in a new container, or after a reboot) `wanted` is
+        written without validation, since no HAProxy runs that could validate it.
 
-        With `has_run`, repeated calls omit the user's custom lines from `wanted`, in case they made the start fail. A
-        new container gets no such fallback: it keeps failing, so that a bad upgrade stops.
+        If `has_run` is set, the second and later calls leave the user's custom configuration lines out of `wanted`, in
+        case those lines made the start fail. A new container gets no such fallback: it keeps failing, so that a bad
+        upgrade stops.
         """
         async with self._lock:
             if self.has_run and self._was_prepared:

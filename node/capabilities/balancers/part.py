@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from node.capabilities.balancers.plan.targets import TargetFinder
 
 DEBOUNCE_DELAY = 0.01
+"""Seconds that `Balancers.run` waits after a wakeup, so that a burst of changes causes a single pass."""
 MIN_INTERVAL = 0.05
 """Shortest time between two passes of `Balancers.run`, in seconds; MAX_INTERVAL is the longest."""
 MAX_INTERVAL = 60.0
@@ -105,6 +106,7 @@ class Balancers:
             await self.offload(drop_balancers, root, ())
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Until cancelled, run one reconciling task per load balancer container here, and delete unused folders."""
         task_status.started()
         seen_state, seen_facts = None, None
         try:

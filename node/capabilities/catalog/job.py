@@ -31,7 +31,7 @@ class FetchJob(msgspec.Struct, frozen=True, kw_only=True):
     login: str = ""
     """`user:password`; empty for anonymous access."""
     known: str = ""
-    """The commit of the previous fetch, if any. If the branch is still there, nothing is written."""
+    """The commit of the previous fetch, if any. If the branch still points to it, no archive is written."""
     limits: FetchLimits = FetchLimits()
 
     def __repr__(self) -> str:

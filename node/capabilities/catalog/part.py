@@ -40,6 +40,7 @@ REFRESH_INTERVAL = 300.0
 RETRY_INTERVAL = 30.0
 """Seconds between attempts to get a copy that is missing."""
 FETCH_TIMEOUT = FetchLimits().timeout + 10
+"""Seconds that one fetch may take on a host, including the wait for other fetches to finish."""
 FETCHES_AT_ONCE = 2
 MAX_PEERS_TRIED = 8
 NO_GIT = "no host that answers has git: `apt-get install git` on one"
@@ -57,7 +58,7 @@ class FetchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class FetchReply(msgspec.Struct, frozen=True):
-    """A new copy, an error, or neither if nothing has changed."""
+    """The reply to a FetchRequest: a new `copy`, or an `error`, or neither if the branch has not changed."""
 
     copy: CatalogCopy | None = None
     error: str = ""
@@ -163,9 +164,9 @@ class Catalogs:
             await self.replica.submit(report)
 
     async def check(self, row: CatalogSource) -> ReportCatalogRefresh:
-        """Fetch a source if it has changed, or if its copy is lost.
+        """Fetch a source, and return the command that records the outcome, without submitting it as `refresh` does.
 
-        Unlike `refresh`, return the command that records the outcome instead of submitting it.
+        A new copy is built only if the branch has moved, or if the current copy is lost or from another release.
         """
         await self._copy(row)
         is_good = row.copy.release == VERSION and self.store.path_of(row).exists()

@@ -29,7 +29,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 GRACE = 600.0
-"""Seconds for which a new file is kept although no source refers to it, since the state may be about to."""
+"""Seconds for which an unreferenced new file is kept, since the cluster state may soon refer to it."""
 _STEM = re.compile(rf"{SOURCE_NAME.pattern}@[0-9a-f]{{64}}")
 
 

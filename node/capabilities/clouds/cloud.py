@@ -16,6 +16,7 @@ import msgspec
 TAG = "corral-machine"
 """The key of the tag or label whose value is the machine's uuid."""
 REQUEST_TIMEOUT = 30.0
+"""Timeout of one HTTP request to a provider, in seconds."""
 _NO_SSH = "Corral does not log in to its machines: cloud-init installs it"
 
 
@@ -34,6 +35,7 @@ class Instance:
 
     id: str
     state: Literal["pending", "running", "stopped", "ending"]
+    """`pending` while the VM is being created or started, then `running` or `stopped`; `ending` during deletion."""
     public_address: str = ""
     private_address: str = ""
 

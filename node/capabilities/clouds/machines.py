@@ -38,10 +38,10 @@ T = TypeVar("T")
 POLL = 5.0
 """Seconds between two reconciliations of one machine."""
 SLOW_POLL = 60.0
-"""Replaces POLL for a machine that has an error message."""
+"""Seconds between two reconciliations of a machine that has an error message."""
 MAX_CONCURRENT_CALLS = 4
 CLAIM_MS = 60_000
-"""Longest delay between claiming a machine and calling `create`; a leader that stalled for longer skips the call."""
+"""Maximum milliseconds between claiming a machine and calling `create`; a leader that is later skips the call."""
 
 log = logging.getLogger("corral.machines")
 

@@ -20,9 +20,12 @@ from node.plan.host.firewall_advice import SWARM_DATA_PORT, ports_for
 from node.state.tables.clouds import host_of_machine
 
 QUIET_MS = 10 * 60_000
-"""How long after a claim an instance may still appear: longer than any `create` call, and than any listing's lag."""
+"""Milliseconds after a claim during which an instance may still appear at the provider.
+
+This is longer than any `create` call takes, and longer than a provider's listings lag behind.
+"""
 LAG_MS = 30_000
-"""How long after an instance was first listed the provider's other API servers may still not know it."""
+"""Milliseconds after an instance was first listed during which some of the provider's servers may not list it."""
 JOIN_MS = 30 * 60_000
 """How long a new machine has to join the cluster; also the lifetime of its join token."""
 _ERROR_PREFIX_LENGTH = 40
@@ -34,7 +37,7 @@ CloudCall = Literal["create", "find", "destroy"]
 def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCall | None:
     """Return the provider call that a machine needs next, or None.
 
-    `voters` are the node ids of the Raft voters. No machine is destroyed while a removed host is still among them.
+    `voters` are the node ids of the Raft voters. As long as any removed host is still a voter, no machine is destroyed.
     """
     if state.cluster.is_paused:
         return None
@@ -75,7 +78,11 @@ def after_hosts(state: State, row: CloudMachine, now: int) -> ReportMachine | No
 
 
 def after_find(row: CloudMachine, found: Sequence[Instance], now: int) -> ReportMachine | None:
-    """Return the report after a `find` call: adopt the first listed instance, or fail if none can appear any more."""
+    """Return the command that updates a machine after a `find` call has listed the instances `found`.
+
+    The first instance is recorded as the machine's own. If there is no instance, the machine gets the state `error`,
+    but only once `row.quiet_after` has passed, since until then an instance may still appear.
+    """
     if found:
         first = found[0]
         seen = MachineInstance(id=first.id, public_address=first.public_address, private_address=first.private_address)

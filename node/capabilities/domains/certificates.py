@@ -105,7 +105,11 @@ def has_same_key(cert: str, other: str) -> bool:
 
 
 def warnings_of(cert: str, chain: str | None, now: datetime) -> list[str]:
-    """Return warnings if a certificate is expired, expiring, not yet valid or weakly signed, or its chain unordered."""
+    """Return a warning text for each flaw that does not make a certificate unacceptable.
+
+    The flaws are: it has expired, expires soon, or is not yet valid at `now`; it is signed with MD5 or SHA-1; or the
+    certificates of its chain are not in order.
+    """
     leaf, *others = _read(cert, "cert")
     others += _read(chain, "certChain") if chain else []
     found = []

@@ -30,6 +30,7 @@ from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 
 MAX_POLL_INTERVAL = 60.0
+"""Longest time between two passes of the certifier's loop, in seconds."""
 RETRY = 2.0
 """Seconds before a step is tried again, after a failure or while there is no leader."""
 MAX_CHECKS = 16
@@ -37,9 +38,10 @@ MAX_CHECKS = 16
 MAX_ORDERS = 2
 """Limit of concurrent orders; each runs in its own process."""
 STORE_TIMEOUT = 600.0
-"""Seconds for which storing a newly ordered certificate is retried, for example while there is no leader.
+"""Seconds during which this host keeps trying to save a newly issued certificate in the cluster state.
 
-This is less than the shortest back-off after which another host would order again.
+Saving fails, for example, while there is no leader. The time is shorter than the shortest back-off after which another
+host would order again.
 """
 
 log = logging.getLogger("corral.domains")

@@ -25,18 +25,23 @@ MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 TURN_MS = 30_000
 """The head start that each host gets over the next host in line for the same duty."""
 ORDERS_PER_HOUR = 4
-"""Rate limit per name; Let's Encrypt allows 5 failed validations."""
+"""Maximum orders per domain name and hour; Let's Encrypt allows 5 failed validations."""
 CERTIFICATES_PER_WEEK = 4
-"""Rate limit per name; Let's Encrypt allows 5."""
+"""Maximum certificates issued per domain name and week; Let's Encrypt allows 5."""
 ORDERS_PER_ACCOUNT = 250
-"""Rate limit per three hours; Let's Encrypt allows 300."""
+"""Maximum orders per ACME account in three hours; Let's Encrypt allows 300."""
 MAX_FAILED_CHECKS = 8
 """Number of failed checks (about 9 minutes) after which a name that resolves is ordered anyway.
 
 Behind NAT, hosts often cannot reach their own public address, although the ACME server can.
 """
 CertificateStep = Literal["issuer", "sign", "order", "drop"]
-"""`issuer` creates the environment's CA and ACME account key; `drop` deletes an unused certificate."""
+"""The kind of work in a CertificateDuty.
+
+`issuer` comes first, and creates the environment's CA and ACME account key. `sign` issues a name's certificate with
+that CA. For a public name, `order` then replaces it by a certificate from the ACME server. `drop` deletes the
+certificate of a name that is no longer used.
+"""
 
 
 class CertificateDuty(msgspec.Struct, frozen=True):
@@ -111,7 +116,10 @@ def name_free_at(row: DomainCertificate) -> int:
 
 
 def account_free_at(rows: Iterable[DomainCertificate]) -> int:
-    """Return the earliest time at which ORDERS_PER_ACCOUNT allows another order, given all its certificates."""
+    """Return the earliest time at which the limit ORDERS_PER_ACCOUNT allows another order; 0 for at once.
+
+    `rows` are all certificates of the environment, since they share one ACME account.
+    """
     return _free_at(sorted(at for row in rows for at in row.orders), ORDERS_PER_ACCOUNT, 3 * HOUR)
 
 

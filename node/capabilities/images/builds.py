@@ -43,11 +43,13 @@ log = logging.getLogger("corral.images")
 
 
 async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fetch | None = None) -> Resolution:
-    """Return the build that the tag `step.image` stands for now, with a warning if that is doubtful.
+    """Return the build that the tag `step.image` stands for now.
 
     A build that came from no registry is preferred to the registry's, which may be a stranger's image of the same name.
-    If the registry does not answer, this host's build is used. Raises EngineError; the codes `image-missing` and
-    `outdated` mean that the image must be pulled first.
+    The result may then carry a warning that the registry has another image under this tag, or could not be asked. If
+    the registry does not answer, this host's build is used.
+
+    Raises EngineError; the codes `image-missing` and `outdated` mean that the image must be pulled first.
     """
     image, may_ask = step.image, step.asks and not is_local(step.image)
     is_origin_known = not may_ask or await verify_origin(engine, image, login)
@@ -68,10 +70,11 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
 
 
 async def verify_origin(engine: Engine, image: str, login: Login | None) -> bool:
-    """Let the engine find out whether this host's copy of `image` came from its registry.
+    """Make the Docker engine determine whether this host's copy of `image` was pulled from a registry.
 
-    Engines that do not record this ask the registry. Return False if that request fails or times out; the image then
-    counts as built on this host.
+    The result says whether that question could be settled, not what the answer is. An engine that does not record the
+    origin of images asks the registry. If that request fails or times out, the result is False, and the image counts as
+    built on this host.
     """
     try:
         await _ask_registry(partial(engine.verify_origin, image), login)
@@ -143,10 +146,10 @@ async def copy_build(image: str, build: ImageBuild, fetch: Fetch | None) -> None
 
 
 async def name_of(engine: Engine, image: str, build: ImageBuild, fetch: Fetch | None = None) -> str:
-    """Return the image reference or id with which to create a container of this `build` of the tag `image`.
+    """Return the image name or id to pass to Docker so that a container runs exactly `build` of the tag `image`.
 
-    If the tag now points to another build, this may first copy the wanted one from another host. Otherwise the returned
-    image may still have to be pulled. Raises EngineError.
+    If the tag points to a different build on this host, the wanted build may first be copied from another host. If this
+    host lacks the image altogether, the caller must still pull the returned name. Raises EngineError.
     """
     reference = build.reference(image)
     here = await engine.find_image(reference)

@@ -54,16 +54,18 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 REPLICATION_INTERVAL = 60.0
+"""Seconds between two passes that make backups and second copies of images."""
 NEW_IMAGE_GRACE = 300.0
 """Seconds for which a new image is protected although unused, since the state refers to it only later."""
 RETRY_INTERVAL = 900.0
-"""Replaces REPLICATION_INTERVAL after a failed replication, since each attempt may send a whole image.
+"""Seconds until the next pass after another host has failed to fetch a second copy of an image.
 
-A new image ends the wait early.
+This is longer than REPLICATION_INTERVAL, since each attempt may send a whole image. A new image ends the wait early.
 """
 MAX_ALARMS = 3
 """Maximum number of alarms about images; a host's alarms are limited, and other components need room too."""
 REPLY_TIMEOUT = 10.0
+"""Seconds to wait for another host's list of images."""
 IDLE_TIMEOUT = 900.0
 """Seconds without data after which a transfer is given up; Docker packs a large image for minutes."""
 MAX_IMAGES = 1000

@@ -17,7 +17,10 @@ from node.state.units import launches_of
 
 
 def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
-    """Return, by reference, the names of the services and containers that need it now or for a rollback."""
+    """Map each local image's reference to the names of the services and containers that need the image.
+
+    An image that is needed only for a rollback counts too.
+    """
     users: dict[str, set[str]] = {}
     for row, launch, build in image_uses(state, environment_id):
         copy = local_reference(COPY, build.id) if build and build.id and not build.digest else None
@@ -61,7 +64,10 @@ def find_lost_images(state: State, environment_id: int, held: Collection[HostIma
 
 
 def pick_protected(held: Collection[HostImages], needed: Collection[str]) -> set[str]:
-    """Return the references that get backups and second copies: the needed ones, and the newest of each name."""
+    """Return the references of the images that get a backup and a copy on a second host.
+
+    These are all images in `needed`, and for each image name the newest image in `held`.
+    """
     newest = {image.name: image.reference for image in _oldest_first(held) if image.name != COPY}
     return {*needed, *newest.values()}
 
@@ -75,9 +81,10 @@ def other_hosts(state: State, host: Host) -> list[Host]:
 def pick_sources(
     state: State, host: Host, own: HostImages, others: Mapping[int, HostImages], reference: str
 ) -> list[tuple[Host, LocalImage]]:
-    """Return the hosts from which `host` can fetch `reference`, each with its image, in the order to try.
+    """Return the hosts from which `host` can fetch the image `reference`, each with its copy, in the order to try.
 
-    Raises EngineError if `host` lacks the image, and either no other host has it or it is for another architecture.
+    If `host` does not have the image yet, EngineError is raised in two cases: no responding host has the image, or the
+    image is for another CPU architecture.
     """
     held = [(key, image) for key, each in others.items() for image in each.images if image.reference == reference]
     if any(each.reference == reference for each in own.images):

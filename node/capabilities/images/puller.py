@@ -24,8 +24,12 @@ from node.state.tables.pull_tasks import MAX_ERROR
 from protocol.ids import NodeId
 
 MAX_CONCURRENT_PULLS = 2
-"""Kept below the engine's own limit of parallel pulls, so that starting containers need not wait for pre-pulls."""
+"""Maximum number of pre-pulls at a time on this host.
+
+This is below the engine's own limit of parallel pulls, so that starting containers need not wait for pre-pulls.
+"""
 MAX_POLL_INTERVAL = 30.0
+"""Longest time between two scans of the cluster state for pull requests, in seconds."""
 RETRY_AFTER = 1.0
 """Seconds between attempts to report a result while there is no leader."""
 

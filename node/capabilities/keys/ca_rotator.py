@@ -29,6 +29,7 @@ SETTLE = 0.05
 RETRY = 1.0
 """Seconds between passes while this host has unfinished work; otherwise IDLE_INTERVAL applies."""
 IDLE_INTERVAL = 3600.0
+"""Longest time between two passes while this host has nothing left to do, in seconds."""
 
 log = logging.getLogger("corral.certificate")
 

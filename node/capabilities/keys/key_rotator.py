@@ -40,11 +40,15 @@ from protocol.messages import Kind
 BUSY_POLL_INTERVAL = 0.5
 """Seconds between passes while a rotation is requested or in progress."""
 PEER_QUERY_INTERVAL = 3.0
-"""Seconds that a host without a leader waits before each round of such exchanges; also the round's timeout."""
-MAX_KNOWN, MAX_GUESSED = 2, 8
-"""Limits on the connections of one round.
+"""Seconds that a host without a leader waits before each round of asking peers for their latest key rotation.
 
-MAX_KNOWN go to hosts at their last known addresses. MAX_GUESSED go to seed addresses, guessing which host is there.
+This is also the timeout of such a round.
+"""
+MAX_KNOWN, MAX_GUESSED = 2, 8
+"""Limits on the connections in one round of asking peers for their latest key rotation.
+
+At most MAX_KNOWN connections go to hosts at their last known addresses. At most MAX_GUESSED go to seed addresses, each
+with a random guess as to which host is there now.
 """
 
 log = logging.getLogger("corral.keys")

@@ -37,9 +37,11 @@ from protocol.ids import NodeId
 TURN = 2.0
 """The head start, in seconds, that each host gets over the next host in line for the same duty."""
 MAX_POLL_INTERVAL = 15.0
+"""Longest time between two passes over this host's duties, in seconds."""
 RETRY = 0.5
 """Seconds until the next pass after a command has failed, or while this node lags behind the leader."""
 DELAY_AFTER_SUCCESS = 0.02
+"""Seconds until the next pass after a duty has succeeded, since more duties may follow from it."""
 
 log = logging.getLogger("corral.keys")
 

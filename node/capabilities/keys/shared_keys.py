@@ -59,7 +59,7 @@ class SharedKeys:
 
     @property
     def applied(self) -> KeyRotation:
-        """The rotation in this host's state."""
+        """The key rotation recorded in this host's copy of the cluster state; NO_ROTATION if there is none."""
         replica = self._replica()
         return (replica.state.cluster.key_rotation if replica.has_state else None) or NO_ROTATION
 
@@ -78,7 +78,7 @@ class SharedKeys:
             self._ahead = rotation
 
     def gossip(self) -> Keyring:
-        """Return the keys of gossip."""
+        """Return the keys with which gossip messages are now encrypted and decrypted."""
         rotation = self.latest
         if self._gossip is None or self._gossip[0] is not rotation:
             self._gossip = rotation, ring_of(self._owner, rotation).gossip(rotation.step)

@@ -179,7 +179,7 @@ class MetadataTree:
         }
 
     def show(self, row: Host | Stack | Service | Container) -> object:
-        """Return a value for change detection, which differs whenever the row's contribution to the tree does."""
+        """Return a comparable snapshot of what one row contributes to the tree; `has_tree_changed` compares these."""
         if isinstance(row, Service):
             return [self.service(part) for part in _parts_of(row)], row.version_stamp
         if isinstance(row, Container):
@@ -299,7 +299,7 @@ def _find_named(items: list[Any] | LazyRows, name: str) -> Any:
 
 
 def leaf_text(value: Any) -> str | None:
-    """Return the text of a value; None for a map or a list."""
+    """Return a scalar of the metadata tree as plain text; return None if `value` is a map or a list."""
     if isinstance(value, dict | list | LazyRows):
         return None
     return "" if value is None else value if isinstance(value, str) else msgspec.json.encode(value).decode()

@@ -56,7 +56,7 @@ MAX_LONG_POLLS = 48
 DEFAULT_WAIT, LONGEST_WAIT = 60, 120
 """The default and the maximum of a long poll's `maxWait`, in seconds."""
 LARGE_RESPONSE_BYTES = 128 * KIB
-"""Larger responses are rendered one at a time."""
+"""Size in bytes above which a response counts as large; only one large response is rendered at a time."""
 MAX_ANSWER = 32 * MIB
 """Maximum size of a response body, in bytes."""
 MIN_RESPONSE_GAP, BYTES_A_SECOND = 0.002, 4 * MIB
@@ -66,6 +66,7 @@ SLICE = 0.002
 MIN_REFRESH_INTERVAL = 0.2
 """Shortest time between two checks of the state for long polls, in seconds."""
 LISTEN_RETRY_INTERVAL = 10.0
+"""Seconds between attempts to open the server's port."""
 TEXT = "text/plain; charset=utf-8"
 _UNKNOWN_CLIENT = "this is for the cluster's containers in the network mode managed, and {} is none on this host"
 _UNGUARDED = "this host cannot verify the addresses of containers now: see `node status` there"

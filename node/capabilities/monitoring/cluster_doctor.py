@@ -75,7 +75,8 @@ class ClusterDoctor:
     async def examine(self, only: Host | None = None) -> list[Row]:
         """Examine all hosts, and return the report's rows, with equal findings merged into one row.
 
-        With `only`, examine just that host and its paths to the others, and return one row per finding.
+        If the host `only` is given, examine just that host and its network paths to the other hosts, and return one row
+        per finding.
         """
         hosts = {each.id: each for each in self.doctor.consensus.state.hosts.values() if each.state != "removed"}
         if only is not None:

@@ -53,7 +53,10 @@ class ContainerPathChecker:
     find_firewall: Callable[[], Awaitable[Firewall | None]]
 
     async def prepare(self, me: Host) -> Finding | None:
-        """Attach the stand-in to the bridge of this host, `me`, for a while. Return None, or a warning on failure."""
+        """Attach the stand-in to this host's container bridge, as the other checks require; `me` is this host.
+
+        The stand-in stays attached only for a limited time. Return None on success, and a warning on failure.
+        """
         try:
             if (address := self._address_on(me)) is None:
                 raise OSError("all addresses of its subnet are in use")

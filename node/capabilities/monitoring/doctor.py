@@ -50,6 +50,7 @@ from protocol.probe import derive_probe_key
 PROBE_SECONDS = 20.0
 """How long a host keeps answering the probes for one nonce."""
 PAIR_TIMEOUT = 18.0
+"""Seconds to wait for the other host's reply to a PROBE or PROBE_BRIDGE request."""
 PAIRS_AT_ONCE = 4
 NONCE_BYTES = 16
 STALE_HANDSHAKE = 300.0
@@ -86,7 +87,8 @@ PROBE = Rpc(Kind.PROBE, msgpack_codec(ProbeRequest), msgpack_codec(ProbeReply), 
 PROBE_BRIDGE = Rpc(Kind.PROBE_BRIDGE, EMPTY, msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
 """The RPC that asks a host to probe the caller's container bridge.
 
-The reply has that host's firewall advice even on success, in case the opposite direction fails.
+The reply always includes advice about the replying host's firewall, even if the probe succeeds. The caller needs that
+advice if its own probe, in the opposite direction, then fails.
 """
 
 

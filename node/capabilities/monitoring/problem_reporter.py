@@ -48,9 +48,11 @@ ServicePort = tuple[int, int]
 
 @dataclass(slots=True, eq=False)
 class TargetProbes:
-    """Finds the ports of services at which this host's balancers get no connection.
+    """Detects service ports that refuse the connections of this host's load balancers.
 
-    HAProxy does not check containers.  A port is tried when it is new, after errors, and for as long as it refuses.
+    HAProxy runs no health checks on containers, so this class makes test connections to the targets (backend servers).
+    It probes a port when the port is new, when HAProxy's status or error count of its targets has changed, and
+    repeatedly while the port refuses connections.
     """
 
     targets: Callable[[], Awaitable[Sequence[TargetStatus]]]
@@ -61,7 +63,7 @@ class TargetProbes:
     """By port: its targets' status at the last probe, and whether all refused. Least recently probed first."""
 
     async def refusing(self) -> list[ServicePort]:
-        """Probe the ports that are due, and return all whose targets refuse connections."""
+        """Probe the ports that are due, and return every port on which all probed targets refused the connection."""
         ports: dict[ServicePort, list[TargetStatus]] = {}
         for each in await self.targets():
             if each.service_id:

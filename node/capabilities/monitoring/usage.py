@@ -19,7 +19,7 @@ from protocol.messages import Kind
 CACHE_TTL = 10.0
 """Seconds for which a response, or the lack of one, is cached."""
 REPLY_TIMEOUT = 1.0
-"""How long a client waits for hosts that do not answer."""
+"""Seconds to wait for a host to report its load."""
 MAX_ASKED = 100
 """Most hosts that one refresh queries: as many as one page of an API listing has."""
 MAX_CACHED = 10_000

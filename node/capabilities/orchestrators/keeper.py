@@ -69,4 +69,8 @@ class Keeper(Protocol):
         """
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
-        """Connect to the orchestrator's API, for plain HTTP/1.1: as root to Docker, as front proxy to Kubernetes."""
+        """Open a connection to the orchestrator's API, over which the caller speaks plain HTTP/1.1.
+
+        For Swarm this is Docker's API, with root privileges. For Kubernetes it is an apiserver, which accepts the
+        connection as its front proxy and so trusts the user named in the request headers.
+        """

@@ -1,7 +1,7 @@
 """Runs the keeper (per-host reconciler) of the environment's orchestrator, Kubernetes or Swarm, and reports its status.
 
-Level-triggered. A file records which choice the host was set up for; when the choice changes, the old orchestrator is
-removed first.
+Level-triggered. A file records which orchestrator this host was set up for. When the environment chooses another, the
+old orchestrator is removed from the host first.
 """
 
 import importlib
@@ -36,7 +36,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 STEP_INTERVALS = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
-"""Most seconds between two steps (reconciliation passes), by the `phase` of the status that the last returned."""
+"""Most seconds between two steps (reconciliation passes), by the `phase` that the previous step reported."""
 MIN_STEP_INTERVAL, BACKOFF_FRACTION = 0.1, 0.25
 """After a status change, steps run more often, since changes come in bursts.
 

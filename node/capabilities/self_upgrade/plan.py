@@ -5,11 +5,15 @@ from typing import Literal
 from node.model import ClusterUpgrade
 
 UpgradeStep = Literal["rest", "tidy", "decline", "confirm", "fail", "install", "restart"]
-"""A host's next action.
+"""A host's next action in an upgrade. A successful upgrade goes through `install`, `restart`, `confirm` and `tidy`.
 
-`rest`: do nothing. `install`: install the target release. `restart`: restart the daemon into it. `tidy`: delete the
-files that only the upgrade needed. The others report to the cluster that the host cannot upgrade itself (`decline`),
-runs the target release (`confirm`), or does not run it despite a restart (`fail`).
+- `install`: install the target release beside the running release.
+- `restart`: restart the daemon with the target release, once it is this host's turn.
+- `confirm`: report to the cluster that this host runs the target release.
+- `tidy`: delete old releases and the upgrade's marker files, once the upgrade is over.
+- `decline`: report, instead of installing, that this host cannot upgrade itself.
+- `fail`: report, instead of confirming, that this host does not run the target release despite the restart.
+- `rest`: do nothing for now.
 """
 
 

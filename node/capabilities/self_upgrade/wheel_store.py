@@ -32,7 +32,10 @@ class WheelStore:
     _writing: trio.Lock = field(default_factory=trio.Lock)
 
     def path(self, digest: str) -> Path:
-        """Return the path for the verified wheel with the SHA-256 `digest`; RefusedError if the digest is malformed."""
+        """Return the path at which the wheel with the SHA-256 `digest` is stored once it has been verified.
+
+        The file need not exist. Raises RefusedError if the digest is malformed.
+        """
         if not DIGEST.fullmatch(digest):
             raise RefusedError("InvalidFormat", "a digest is a SHA-256 in 64 hex digits, in lower case", "digest")
         return self.folder / f"{digest}.whl"

@@ -144,7 +144,11 @@ def key_of_passphrase(passphrase: str, salt: bytes) -> bytes:
 
 
 def recipient_of_passphrase(passphrase: str, rng: Random) -> Recipient:
-    """Return a new recipient whose backups this passphrase opens; BackupError if it is short."""
+    """Derive a key pair from `passphrase` and a random salt, and return the public key with the salt.
+
+    Backups that are encrypted to the result can be decrypted with the passphrase. Raises BackupError if the passphrase
+    has fewer than MIN_PASSPHRASE characters.
+    """
     if len(passphrase) < MIN_PASSPHRASE:
         raise BackupError(f"a passphrase has at least {MIN_PASSPHRASE} characters: it guards all keys of the cluster")
     salt = rng.randbytes(SALT_BYTES)

@@ -23,13 +23,14 @@ CA = "ca"
 
 
 class HeldKey(msgspec.Struct, frozen=True):
-    """A private key, and the copy of each host that holds it; hosts that are up come first."""
+    """A private key that a backup must include, described by the encrypted copies that hosts hold of it."""
 
     name: str
     """The key's name in the backup: CA, or the id of a key for secrets."""
     title: str
     """A description of the key, for messages."""
     copies: tuple[tuple[Host, bytes], ...]
+    """Each host that holds the key, with the copy that is sealed to that host. Hosts that are up come first."""
 
     @property
     def described(self) -> str:
@@ -46,7 +47,7 @@ class KeyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_
 
 
 def held_keys(state: State) -> list[HeldKey]:
-    """Return all keys of a state that only some hosts can open."""
+    """Return the private keys that a backup of `state` needs: the CA key, and every key for secrets."""
     hosts = sorted((host for host in state.hosts.values() if host.removed is None), key=lambda host: not host.up)
     voters = tuple((host, state.sealed_ca_keys[host.node]) for host in hosts if host.node in state.sealed_ca_keys)
     found = [HeldKey(CA, "the key of the cluster's authority", voters)]

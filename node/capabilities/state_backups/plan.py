@@ -49,7 +49,7 @@ class StateSchedule(msgspec.Struct, frozen=True):
 
 
 def read_schedule(settings: Mapping[str, str]) -> StateSchedule | None:
-    """Return the schedule, None if there is none."""
+    """Parse the backup schedule from the cluster's `settings`; return None if `backup.to` is unset or invalid."""
     valid = {name: text for name, (form, _) in FORMATS.items() if form.fullmatch(text := settings.get(name, ""))}
     if TO not in valid:
         return None
@@ -89,9 +89,11 @@ def file_name(cluster_id: str, at: int, mark: str = "") -> str:
 
 
 def surplus_files(names: Iterable[str], cluster_id: str, keep: int, newest: str) -> list[str]:
-    """Return which of the files `names` to delete after writing `newest`, so that `keep` complete backups remain.
+    """Return which of the files `names` to delete after the backup file `newest` has been written.
 
-    Older incomplete backups are always returned. If `newest` is incomplete, no complete backup is returned.
+    If `newest` is complete, the oldest complete backups are deleted, so that `keep` remain including `newest`. If it is
+    incomplete, all complete backups remain. Other incomplete backups are deleted in both cases. Only the scheduled
+    backups of the cluster `cluster_id` are considered.
     """
     own = re.compile(rf"corral-{cluster_id[:12]}-[0-9]{{8}}T[0-9]{{6}}Z(-incomplete)?\.backup")
     others = sorted((name for name in names if name != newest and own.fullmatch(name)), reverse=True)

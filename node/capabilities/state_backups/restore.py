@@ -36,7 +36,7 @@ from protocol.seal import public_of
 MAX_SEEDS = 64
 """Most addresses of retained hosts that the new host stores for its first contact."""
 MAX_CLOCK_BEHIND_MS = 3_600_000
-"""How far this machine's clock may be before the backup's creation time."""
+"""A restore is refused if this machine's clock is more than this many milliseconds behind the backup's time."""
 
 
 @dataclass(frozen=True, slots=True)

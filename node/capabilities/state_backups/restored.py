@@ -1,7 +1,8 @@
-"""Sends the leader's address to hosts that gossip cannot reach; after a restore, also lists their unknown containers.
+"""Helps hosts find the cluster after a restore or a rotation of the gossip key, and previews resuming after a restore.
 
-A host that has missed a rotation of the gossip key, or is re-admitted by a restore, may not know the address of the
-leader or of a candidate. Without it the host could not respond, and would never get the log with the new key.
+A host that has missed a key rotation, or that a restore re-admits, may not know the address of the Raft leader or of a
+candidate. It could then not respond, and would never get the log with the new key. So that node sends the host its
+address directly, which is called an introduction.
 """
 
 from collections.abc import Callable, Sequence

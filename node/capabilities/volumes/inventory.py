@@ -1,7 +1,7 @@
 """Lists the Docker volumes of any host with their sizes, and removes them on request.
 
-The lists are not stored in the Raft log. Docker visits every file to find the sizes, so they are measured only on
-demand, and for at most a tenth of the time.
+The lists are not stored in the Raft log. Docker visits every file to find the sizes, which is slow. So a host measures
+sizes only when a listing asks for them, and pauses afterwards, so that it spends at most a tenth of its time measuring.
 """
 
 from collections.abc import Collection, Mapping
@@ -36,7 +36,7 @@ SIZES_TIMEOUT = 2.0
 REPLY_TIMEOUT = 3.0
 REMOVE_TIMEOUT = 25.0
 PAUSE_FACTOR = 9
-"""After measuring the sizes, wait this many times as long as it took before measuring again."""
+"""The least pause between two measurements of the sizes, as a multiple of the last measurement's duration."""
 MAX_ASKED = 100
 """Hosts that are asked at the same time."""
 MAX_VOLUMES = 2048

@@ -18,6 +18,7 @@ from node.cli.session import CLUSTER, ApiSession, open_access_alarms, pass_sessi
 
 Json = dict[str, Any]
 LOCAL = "/v1/localauthconfig"
+"""The API path of the configuration for logins with local accounts."""
 
 
 @click.group(

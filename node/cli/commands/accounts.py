@@ -23,6 +23,7 @@ from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 ACCOUNTS, PASSWORDS, FACTORS = "/v1/accounts", "/v1/passwords", "/v1/secondfactors"
+"""The API paths of the collections of accounts, passwords and second factors (TOTP)."""
 _USER_KINDS = frozenset({"admin", "user"})
 _REMOVED_STATES = frozenset({"removed", "purged"})
 

@@ -118,6 +118,7 @@ COLUMNS = [
     Column("CODE", lambda row: row.get("responseCode")),
     Column("CHANGE", _change, is_whole=True),
 ]
+"""The columns in which audit entries are printed."""
 
 
 @click.command(

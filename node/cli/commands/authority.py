@@ -69,8 +69,8 @@ def _find_host(cluster: Json, text: str) -> NamedRow:
 def follow_ca(session: ApiSession, cluster: Json) -> None:
     """After a completed CA rotation, make the CLI's saved connection context trust the new CA instead of the old.
 
-    `cluster` is the API's cluster resource, which carries the new certificate. It can be trusted because it came over a
-    connection that the old CA has verified.
+    `cluster` is the API's cluster resource, which carries the new CA certificate. That certificate can be trusted
+    because it came over a connection that was verified with the old CA.
     """
     authority, target = cluster.get("authority"), session.target
     if not authority or authority["phase"] != "done" or not target.base.startswith("https:"):

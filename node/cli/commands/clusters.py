@@ -118,7 +118,10 @@ def _last_contact_of(row: Json) -> str | None:
 
 
 def describe_failure_tolerance(cluster: Json) -> str:
-    """Return a phrase that says how many more voters may fail without losing the quorum."""
+    """Return a phrase that says how many more voters may fail without losing the quorum.
+
+    `cluster` is the API's JSON for the cluster. An example of the result is `1 more of the voters`.
+    """
     spare = cluster["spareVoters"]
     return "too many voters have failed" if spare < 0 else f"{spare or 'no'} more of the voters"
 

@@ -136,7 +136,10 @@ def _serve(connection: socket.socket, websocket: "ClientSocket", slots: threadin
 
 
 def relay_bytes(connection: socket.socket, websocket: "ClientSocket") -> None:
-    """Relay bytes both ways, with backpressure, until the websocket closes and raises SocketEnded."""
+    """Relay bytes in both directions between the local `connection` and `websocket`, with backpressure.
+
+    This never returns: it raises SocketEnded when the websocket closes, or OSError if `connection` fails.
+    """
     has_input = True
     while True:
         sources = [websocket.fileno(), *([connection.fileno()] if has_input and not websocket.is_behind else [])]

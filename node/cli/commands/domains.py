@@ -37,7 +37,10 @@ def _targets(session: ApiSession) -> list[Json]:
 
 
 def with_target_health(row: Json, targets: Sequence[Json]) -> Json:
-    """Return the domain row, marked as degraded if the load balancer reports any of its targets as down."""
+    """Return `row`, the API's JSON for a domain, marked as degraded if any of the domain's targets is down.
+
+    `targets` has the status of every target (backend server) of the built-in load balancer.
+    """
     own = [
         each for each in targets if each["serviceId"] == row["serviceId"] and each["target"].endswith(f":{row['port']}")
     ]
@@ -85,7 +88,10 @@ def _domain_key(text: str) -> str:
 
 
 def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = ()) -> None:
-    """Print the URL of each of the service's domains that is not in `known`, and the remaining setup steps."""
+    """Print the URL of each new domain of `service`, followed by the DNS and firewall steps that remain for the user.
+
+    `service` is the API's JSON for the service. `known` lists the domains that it had before, which are not printed.
+    """
     new = [each for each in service.get("domains") or () if each not in known]
     for each in new:
         session.note(f"https://{_domain_key(each)} leads to port {each.partition(':')[2].partition('/')[0]}")

@@ -119,7 +119,10 @@ def _refuse_members(settings: DaemonSettings, identity: "Identity | None") -> No
 
 
 def read_token(token: str | None, token_file: Path | None) -> str:
-    """Return the token from the option, file, variable or standard input."""
+    """Return the join token from the value of --token (`token`) or from the file of --token-file (`token_file`).
+
+    A `token` of `-` is read from standard input. If neither option is given, CORRAL_TOKEN is used.
+    """
     if token is not None and token_file is not None:
         raise click.UsageError("give --token or --token-file, not both")
     if token_file is not None:

@@ -22,6 +22,7 @@ from node.cli.targets import WITHOUT_CONTAINERS
 Json = dict[str, Any]
 
 HIDDEN = "(hidden)"
+"""The text that is shown in place of a value that may be a password."""
 _EXPANDED_FIELDS = ("environment", "labels")
 """Fields whose entries are listed one by one."""
 _SECRET_PREFIXES = ("environment.", "volumeOptions", "healthCmd")

@@ -62,10 +62,10 @@ def command(
 
 
 def print_logs(session: ApiSession, named: Selection, body: Json, *, prefixed: bool | None, timestamps: bool) -> None:
-    """Stream and print the logs of the selected containers and services.
+    """Stream and print the logs of the containers and services in `named`.
 
-    `body` has the parameters of the API action `logs`. `prefixed` starts each line with the container's name; None does
-    so only if there may be several containers.
+    `body` has the parameters of the API action `logs`. If `prefixed` is true, each line starts with its container's
+    name. If it is None, lines get that prefix only when the output may come from several containers.
     """
     follow = body["follow"]
     containers = all_containers(session, named)

@@ -44,12 +44,15 @@ def command(session: ApiSession) -> None:
 
 
 def list_problems(session: ApiSession) -> list[Json]:
-    """Return the problems of the environment that was named, or else all that the caller may see."""
+    """Fetch the problems of the environment that the user has selected or, without one, all that the user may see."""
     return session.client.list(f"{'/v1' if session.target.environment is None else session.scope}/problems")
 
 
 def render_problems(rows: Sequence[Json], *, colour: bool) -> list[str]:
-    """Render problems as lines of text. A problem caused by another listed one gets a single indented line."""
+    """Render the API's problems `rows` as lines of text.
+
+    A problem whose cause is also in `rows` is shortened to a single indented line.
+    """
     lines, shown = [], {row["id"] for row in rows}
     for row in rows:
         what = clean(row["what"])

@@ -72,7 +72,10 @@ def wait_for_pull(session: ApiSession, row: Json, *, sleep: Callable[[float], No
 
 
 def has_other_build(task: Json, service: Json) -> bool:
-    """Return whether a finished pull left any host with a different image digest than the service runs."""
+    """Return whether the finished pull `task` left any host with another build of the image than `service` runs.
+
+    Both arguments are the API's JSON. Builds are compared by digest or image id.
+    """
     runs = (service.get("imageDigests") or {}).get(task["image"])
     found = (task.get("imageDigests") or {}).items()
     return runs is not None and any(runs not in (digest, task["imageIds"][host]) for host, digest in found)

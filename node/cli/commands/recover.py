@@ -86,7 +86,7 @@ def _confirm(cluster_id: str, typed_id: str | None) -> None:
 
 
 def describe_plan(plan: Json) -> list[str]:
-    """Render a recovery plan as lines of text."""
+    """Render the API's recovery plan as lines of text: which hosts answered, which are given up, and what is lost."""
     answered = ", ".join(f"{name} (entry {last})" for name, last in plan["survivors"].items())
     kept = f"{count(plan['uncommitted'], 'change')} at its end, not known to be committed, will be kept"
     named = [

@@ -38,7 +38,7 @@ def rotation_options(func: F) -> F:
 
 
 def read_cluster(session: ApiSession) -> Json:
-    """Return the cluster; CliError if the user may not rotate its keys."""
+    """Fetch the API's cluster resource; raises CliError if the user is not allowed to rotate the cluster's keys."""
     cluster = session.client.get(CLUSTER)
     if "transferleader" not in cluster["actions"]:
         raise CliError("rotations are for administrators", try_="run this as root on a host")
@@ -46,10 +46,10 @@ def read_cluster(session: ApiSession) -> Json:
 
 
 def confirm_rotation(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bool) -> bool:
-    """Print `effects`, the lines that describe a rotation, and return True if it should go ahead.
+    """Print `effects`, the lines that describe a rotation, and return True if the rotation should go ahead.
 
-    Asks for confirmation unless `yes` is set, and raises CliError if it is not given. With `dry_run`, returns False
-    without asking.
+    With `dry_run`, returns False without asking. Otherwise the user is asked to confirm, unless `yes` is set. Raises
+    CliError if the user declines, or if there is no terminal to ask on.
     """
     if dry_run:
         session.printer.one({"dryRun": True, "effects": list(effects)}, "\n".join(map(clean, effects)))
@@ -64,7 +64,10 @@ def confirm_rotation(session: ApiSession, effects: Sequence[str], *, yes: bool, 
 
 
 def follow_rotation(session: ApiSession, describe: Callable[[Json], Sequence[str]]) -> Json:
-    """Poll the cluster and show `describe(cluster)` as progress until it is empty; return the final resource."""
+    """Wait for a rotation to finish while showing its progress, and return the API's final cluster resource.
+
+    `describe` turns each polled cluster resource into progress lines. It returns no lines once the rotation is done.
+    """
 
     def poll() -> PollResult[Json]:
         cluster = session.client.get(CLUSTER)

@@ -108,8 +108,9 @@ def _domain_of(stack: str) -> str:
 
 
 def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
-    """Return the request body for a container with a service's settings, on a host that has its image and data.
+    """Return the API request body that creates a one-off container with the settings of `service`.
 
+    If the service has containers, the body requests the host of the first, where the image and the data already are.
     `words`, if any, replace the service's command. `variables` are extra environment variables, as `NAME=VALUE`.
     """
     launch = service.row["launchConfig"]

@@ -67,7 +67,7 @@ def endpoints_of(row: Json) -> str:
 
 
 def health_column(rows: Sequence[Json]) -> list[Column]:
-    """Return a column for the health of services or containers if one of them has a health check."""
+    """Return a list with the HEALTH column if any service or container in `rows` has a health check; else no column."""
     if not any(map(_has_health, rows)):
         return []
     return [Column("HEALTH", lambda row: (row.get("healthState") if _has_health(row) else None) or "-", is_state=True)]

@@ -175,7 +175,8 @@ def start_member(
 ) -> None:
     """Run the daemon of a host that is already a member, saving any new address, peers or API TLS settings.
 
-    `creating` lists the given options that only apply to a new cluster; any of them is an error.
+    `creating` names the options on the command line that apply only to a new cluster, such as `--overlay`. If there are
+    any, CliError is raised. `peers` are the values of --peer: new addresses of other hosts.
     """
     from msgspec.structs import replace
 

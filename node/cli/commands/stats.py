@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 REDRAW_INTERVAL = 1.0
+"""Seconds between two updates of the table."""
 NO_STREAM_TIMEOUT = 10.0
 """Seconds that --no-stream waits for the two samples that a CPU percentage needs."""
 STALE_AFTER = 5.0

@@ -283,3 +283,4 @@ def cancel(session: ApiSession, ids: tuple[str, ...]) -> None:
 
 
 BACKUP_COMMANDS = (backup, snapshots, restore, rescue, tasks, cancel)
+"""The subcommands that this module adds to `node volume`."""

@@ -18,6 +18,7 @@ from node.cli.volume_names import list_volumes
 
 Json = dict[str, Any]
 REMOVE_TIMEOUT = 60.0
+"""Seconds to wait for the API to remove one volume."""
 
 
 @click.group(

@@ -25,7 +25,11 @@ from node.model.local_images import PREFIX, local_reference
 from node.state.units import launches_of
 
 BuildPolicy = Literal["nothing", "missing", "all"]
-"""Which images to build. "missing" means those without a build, and those that the files say to always rebuild."""
+"""Which of the project's images to build: none, only the missing images, or all.
+
+"missing" builds the images that the cluster does not have yet, and also the images that the compose files say to
+rebuild every time.
+"""
 _BUILDKIT_FLAGS = {"mount", "network", "security", "link", "chmod", "parents", "exclude", "checksum", "keep-git-dir"}
 _OWN_PLATFORMS = ("$BUILD", "${BUILD", "$TARGET", "${TARGET")
 _HEREDOC = re.compile(r"""<<-?["']?[A-Za-z_]""")

@@ -388,5 +388,5 @@ def _strategy(wanted: ComposeService) -> Json:
 
 
 def clamp_interval(milliseconds: int) -> int:
-    """Raise an interval between batches to the API's minimum of 100 ms."""
+    """Return the interval between upgrade or restart batches, increased to the API's minimum of 100 ms if needed."""
     return max(milliseconds, 100)

@@ -215,7 +215,10 @@ def report_data_hosts(project: Project, stack: RemoteStack, report: Report) -> N
 
 
 def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> None:
-    """Remove the copies and seeds that the stack no longer has, and those of stacks that are gone."""
+    """Delete the secrets that hold uploaded files (copies and seeds) which the stack no longer uses.
+
+    Such secrets of stacks that no longer exist are deleted too, once they are ORPHANED_AFTER seconds old.
+    """
     session = stack.session
     used = {mount.name for launch in _launches(stack.configs()) for mount in launch.secrets} | {*project.secrets}
     made = [(match[1], row) for row in session.list("secret") if (match := SECRET_NAME.fullmatch(row["name"]))]

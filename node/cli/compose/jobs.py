@@ -42,9 +42,11 @@ class Job:
     after: Collection[str] = ()
     """Names of the services whose jobs must finish before this job begins.
 
-    A job that only waits for health checks counts as finished here, because its health may depend on this service.
+    One of those jobs also counts as finished if it waits only for its health checks, because these checks may not pass
+    until this job's service runs.
     """
     is_removal: bool = False
+    """Whether the job removes its service, and so waits for the service to disappear."""
     may_exit: bool = False
     """Whether containers may exit without failing the job."""
     auto_rollback: bool = False

@@ -264,7 +264,7 @@ def images_of(row: Json) -> list[str]:
 
 
 def busy_service_advice(row: Json) -> str:
-    """Return what to do about a service whose state allows no change."""
+    """Return advice for the user, for the error about a service whose current state allows no change."""
     ways = [f"`up -d {option}`" for action, option in _ENDINGS.items() if action in row["actions"]]
     if not ways:
         return f"run this again when `node service ls` shows that it is no longer {row['state']}"
@@ -276,7 +276,7 @@ def _value(value: bytes) -> Json:
 
 
 def service_body(config: ServiceConfig) -> Json:
-    """Return the fields of a service that can change without new containers."""
+    """Return the API fields that can be updated without replacing containers: metadata, dependencies, description."""
     described = {"description": config.description} if config.description else {}
     return {"metadata": config.metadata, "dependsOn": config.depends_on, **described}
 
@@ -293,7 +293,7 @@ def upgrade_strategy_body(service: ComposeService) -> Json:
 
 
 def launch_bodies(config: ServiceConfig) -> Json:
-    """Return the launch configs of a service, for a new one or an upgrade."""
+    """Return the API fields with the primary and sidekick launch configs, to create or upgrade a service."""
     sidekicks = [{**_launch_body(each.launch), "name": each.name} for each in config.sidekicks]
     return {"launchConfig": _launch_body(config.launch), "secondaryLaunchConfigs": sidekicks}
 

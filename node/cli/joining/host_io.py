@@ -49,8 +49,9 @@ class JoinHostIO:
         return await check_for(choice, overlay_network)
 
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:
-        """Connect to the first of `peers` that answers, over TLS verified with `ca_pem` and without a client
-        certificate.
+        """Open a TLS connection to the first of the members `peers` that answers.
+
+        The member's certificate is verified against the CA `ca_pem`. This host presents no client certificate.
 
         Raises DecodeError if none answers.
         """

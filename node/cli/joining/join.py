@@ -119,9 +119,10 @@ class JoinSettings:
     leftovers: "Leftovers | None" = None
     """Containers and networks from an earlier cluster membership, which are removed before this host is admitted."""
     mtu_at: Callable[[str], int] | None = None
-    """Returns the `underlay_mtu` to use if this host advertises the given address, as observed by the cluster.
+    """A function that takes an address to advertise, and returns the `underlay_mtu` that goes with it.
 
-    None if the user has chosen `address`; the observed address is then never tried.
+    It is called when the join falls back from `address` to the source address that the cluster observes, as behind NAT.
+    None disables that fallback, because the user has chosen `address` explicitly.
     """
 
 

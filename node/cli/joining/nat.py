@@ -49,8 +49,9 @@ def private_address_warning(own: str, observed: str) -> Finding:
 def assess_observed_address(facts: JoinFacts, found: Sequence[Finding]) -> tuple[Finding, ...]:
     """Return `found`, preceded by a finding that says whether the observed address is usable.
 
-    The checks must have run with that address as `facts.advertise`. The new finding replaces a passed address check. It
-    is a failure if this host is behind NAT and the member could not connect back.
+    `found` must come from checks that ran with the observed address as `facts.advertise`. The new finding is a failure
+    if this host is behind NAT and the member could not connect back. An "address" finding in `found` that passed is
+    dropped, since the new finding takes its place.
     """
     rest = [each for each in found if each.check != "address" or not each.ok]
     if facts.advertise in facts.addresses:

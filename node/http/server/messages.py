@@ -34,12 +34,12 @@ class HttpLimits:
     requests_at_a_time: int = 8
     """Requests, or parts of them, that are processed in one round of the event loop."""
     chunks: int = 1024
-    """Chunks per request body; one more is allowed for each 64 bytes."""
+    """The base limit on chunks per request body; each 64 bytes of body data allow one more chunk."""
     handshakes: int = 256
     """TLS handshakes at the same time; each costs 40 KB, and the client is not authenticated yet."""
     handshake_timeout: float = 5.0
     head_timeout: float = 10.0
-    """From the first byte of a request, or from the start of the connection, to the end of the head."""
+    """Seconds allowed for a request's head, from its first byte. A new connection has as long to send that byte."""
     body_timeout: float = 30.0
     idle_timeout: float = 75.0
     """Seconds allowed between two requests on one connection."""
@@ -49,7 +49,7 @@ class HttpLimits:
     sockets_per_client: int = 2048
     """Websockets per client IP address, which may be that of a proxy."""
     stop_timeout: float = 3.0
-    """The time for unfinished requests when the server stops."""
+    """Seconds that unfinished requests get to complete when the server stops."""
 
 
 @dataclass(frozen=True, slots=True)

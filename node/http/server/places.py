@@ -15,7 +15,7 @@ from node.http.server.messages import HttpLimits
 
 
 class WaitingFor(Enum):
-    """What a connection is waiting for."""
+    """What the server is waiting to receive on a connection. Connections are evicted in the order of these values."""
 
     HEAD = auto()
     """The rest of a request's head, or the end of a TLS handshake."""

@@ -48,7 +48,7 @@ log = logging.getLogger(__name__)
 
 RECEIVE_BYTES = 16 * 1024
 FIRST_BYTES = 4 * 1024
-"""The size of TLS's first read; a larger buffer would be kept for the life of the connection."""
+"""The size of the first read on a connection. With TLS, a larger buffer would be kept until the connection ends."""
 SMALL_RESPONSE_BYTES = 64 * 1024
 """Responses up to this size are always sent, however many others are unread."""
 SEND_CHUNK_BYTES = 1024 * 1024

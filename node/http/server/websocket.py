@@ -163,7 +163,10 @@ class Socket:
             pass
 
     async def finish(self, code: int, reason: str = "") -> None:
-        """Close, and wait a moment for the client's close frame: if the stream ended at once, ours could get lost."""
+        """Send a close frame, and wait up to `close_timeout` for the client's close frame.
+
+        If the stream were closed at once, the server's close frame could get lost.
+        """
         await self.close(code, reason)
         with trio.move_on_after(self._limits.close_timeout):
             while not self._input_ended:

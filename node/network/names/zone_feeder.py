@@ -31,22 +31,22 @@ from protocol.ids import NodeId
 
 DEBOUNCE_DELAY = 0.02
 MIN_ROUND_INTERVAL = 0.05
-"""The shortest time between two rounds."""
+"""The shortest time between two rounds, in seconds."""
 MAX_ROUND_INTERVAL = 10.0
 RETRY_AFTER = 1.0
 MAX_RETRY_AFTER = 15.0
-"""The longest time between two attempts; it doubles after each failure."""
+"""The longest delay between two attempts, in seconds. The delay starts at RETRY_AFTER and doubles with each failure."""
 ALARM_AFTER = 5.0
-"""Failures that last longer are an alarm; replacing the server takes a moment."""
+"""Seconds that a failure must last before it raises an alarm; replacing the DNS server takes a moment."""
 MAX_LOGGED_NAMES = 5
 """Omitted names that one log line lists."""
 MAX_REASON_LENGTH = 500
 STATUS_POLL_INTERVAL = 1.0
-"""How often to check that the server still runs."""
+"""The shortest time between two checks that the DNS server still runs, in seconds."""
 UNHEARD_AFTER = 5.0
 """Seconds from the start after which a host that gossip has never heard of counts as dead."""
 REACHABILITY_POLL_INTERVAL = 1.0
-"""How often to check hosts whose daemon is silent."""
+"""Seconds between two checks whether the hosts whose daemon is silent are still reachable."""
 
 log = logging.getLogger("corral.names")
 
@@ -80,7 +80,7 @@ class DnsProblems:
     failures: int = 0
     """The number of consecutive failures."""
     server: str = ""
-    """Where the server cannot listen, as it reports."""
+    """The DNS server's own report of the addresses on which it cannot listen; empty if there are none."""
     unserved_links: int = 0
     """How many links between services get no DNS alias, because the environment has too many."""
     forwarding: str = ""

@@ -93,7 +93,7 @@ def check_nftables() -> str | None:
 
 
 def read_iptables() -> dict[str, tuple[str, ...]]:
-    """Return our rules in each of our chains that iptables has."""
+    """Return the overlay's iptables rules by chain, for each chain in CHAINS that can be read."""
     return {chain: rules for chain in CHAINS if (rules := read_own_rules(chain, COMMENT)) is not None}
 
 

@@ -22,7 +22,10 @@ IP_FREEBIND = 15
 
 
 class KernelMetadataNetwork:
-    """The real MetadataNetwork of node.network.overlay.address_guard."""
+    """Opens the metadata server's socket, and loads its anti-spoofing rules into the kernel.
+
+    Implements the MetadataNetwork protocol of node.network.overlay.address_guard.
+    """
 
     def __init__(self, overlay: Overlay, bridge: str) -> None:
         self._overlay, self._bridge = overlay, bridge
@@ -43,6 +46,7 @@ class KernelMetadataNetwork:
         return trio.SocketListener(sock)
 
     async def has_rules(self) -> bool:
+        """Whether the nft table with the anti-spoofing rules exists. False also if nft fails."""
         with suppress(firewall.FirewallError):
             return await trio.to_thread.run_sync(firewall.list_table, BRIDGE_TABLE) is not None
         return False

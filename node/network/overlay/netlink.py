@@ -135,7 +135,7 @@ def create_vxlan(netlink: IPRoute, step: CreateTunnel, vxlan: Vxlan) -> None:
 
 
 def set_link(netlink: IPRoute, name: str, mtu: int) -> None:
-    """Mark a link as ours, set its MTU and bring it up."""
+    """Set a link's MTU, bring it up, and mark it as Corral's by setting its interface alias to MARK."""
     netlink.link("set", index=index_of(netlink, name), ifalias=MARK, mtu=mtu, state="up")
 
 
@@ -158,7 +158,7 @@ def remove_address(netlink: IPRoute, address: InterfaceAddress) -> None:
 
 
 def put_route(netlink: IPRoute, step: PutRoute) -> None:
-    """Add a route, or replace ours."""
+    """Add the route `step.route`. An existing route is overwritten only if `step.replace` is true."""
     netlink.route("replace" if step.replace else "add", **_route_fields(netlink, step.route))
 
 

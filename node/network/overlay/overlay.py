@@ -277,7 +277,10 @@ def _is_veth_message(message: bytes) -> bool:
 
 
 def read_facts(config: OverlayConfig | None) -> NetworkFacts:
-    """Read the facts of this host; without a configuration, those of everything that the overlay ever created."""
+    """Read this host's network state from the kernel: links, addresses, routes, tunnel and firewall rules. Blocks.
+
+    `config` names the tunnel to inspect. If it is None, any tunnel that Corral has created is inspected.
+    """
     with IPRoute() as route:
         links = netlink.read_links(route)
         addresses = tuple(netlink.read_addresses(route, links))

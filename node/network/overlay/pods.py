@@ -42,12 +42,16 @@ def set_up_pod_routing(services: str, overlay: str, gateway: str) -> None:
 
 
 def read_target() -> str:
-    """Return the current target of `redirect_api_address`, or "" if there is none."""
+    """Return the IP address to which `redirect_api_address` now redirects connections, or "" if it is not in use."""
     return firewall.read_comment(TABLE, "api") or ""
 
 
 def redirect_api_address(address: str, target: str, port: int) -> None:
-    """Send this host's own connections to port 443 of `address` to a target, before kube-proxy's rules see them."""
+    """Redirect this host's own connections to the Kubernetes API, with a DNAT rule that replaces any earlier one.
+
+    TCP connections to `address`:443 go to `target`:`port` instead. `address` is the API's service IP, and `target` is
+    the IP address at which an API server can be reached. The rule runs before kube-proxy's rules.
+    """
     rule = f'ip daddr {address} tcp dport 443 dnat to {target}:{port} comment "{target}"'
     chain = f"chain api {{ type nat hook output priority -110; {rule}; }}"
     firewall.run_script(f"table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n{chain}\n}}\n")

@@ -24,11 +24,12 @@ if TYPE_CHECKING:
     from node.network.overlay.overlay import Overlay
 
 MAX_ROUND_INTERVAL = 60.0
+"""Longest time between two checks of the overlay, in seconds."""
 RETRY_AFTER = 2.0
 REMOVE_ROUNDS = 5
 """How many times `OverlayLoop.remove` tries to remove the Docker network."""
 ATTEMPT_TIMEOUT = 30.0
-"""How long removal waits for an attempt that is under way; an engine that hangs would take for ever."""
+"""Seconds that stopping the loop waits for its current round before cancelling it, in case Docker hangs."""
 NETWORK_NAME = "corral"
 BRIDGE = "corral0"
 
@@ -41,7 +42,10 @@ class IncompleteOverlayError(RuntimeError):
 
 @dataclass(slots=True, eq=False)
 class OverlayLoop:
-    """The overlay's loop; `ready` is set once containers can be attached."""
+    """The loop that keeps this host's overlay and Docker network configured as the replicated state requires.
+
+    The event `ready` is set once containers can be attached to the network.
+    """
 
     me: NodeId
     address: Callable[[], str]
@@ -89,9 +93,9 @@ class OverlayLoop:
             self._ended.set()
 
     async def remove(self) -> None:
-        """Remove the overlay and its bridge network; all containers must be gone.
+        """Stop the loop, and remove the overlay and its Docker network. All containers must be gone before the call.
 
-        After some attempts, EngineError says what remains.
+        Raises EngineError if the Docker network still exists after REMOVE_ROUNDS attempts to remove it.
         """
         await self._end()
         failures = 0

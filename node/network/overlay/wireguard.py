@@ -75,7 +75,10 @@ def kernel_peer(change: PeerChange) -> dict[str, Any]:
 
 
 def parse_kernel(messages: Iterable[Any]) -> WireGuard:
-    """Return the device in a dump; a peer's ranges may continue in the next message."""
+    """Parse the netlink messages that describe one kernel WireGuard device.
+
+    A peer whose allowed IPs are spread over several messages is merged into one entry.
+    """
     private_key, listen_port = b"", 0
     peers: dict[bytes, WireGuardPeer] = {}
     for message in messages:
@@ -164,9 +167,10 @@ def start_process(link: str, program: str) -> None:
 
 
 def nudge(addresses: Iterable[str]) -> None:
-    """Send a datagram through the tunnel to the discard port of each host.
+    """Make peers learn this host's new endpoint at once, by sending each an empty UDP datagram through the tunnel.
 
-    Peers learn this host's new endpoint from its packets; otherwise they would wait for the next keepalive.
+    `addresses` are the peers' overlay addresses. WireGuard learns an endpoint from incoming packets, so the peers would
+    otherwise wait for the next keepalive.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         for address in addresses:

@@ -70,7 +70,10 @@ MAX_PENDING_STEPS = 64
 MAX_REMOVAL_ATTEMPTS = 3
 """Failed removals after which an exited container is reported as gone, so that it no longer blocks its service."""
 LEFTOVER_MS = 60_000
-"""The longest time for which one leftover keeps its host from starting containers: its stop may hang, or take hours."""
+"""Longest time, in milliseconds, for which one leftover blocks container starts on its host.
+
+The limit is needed because stopping the leftover may hang, or take hours.
+"""
 MAX_OBSERVATIONS = 128
 """Maximum number of container statuses in one report to the leader."""
 ENDED_UNSEEN = "ended while Docker did not answer"
@@ -213,7 +216,10 @@ def _status_of(
 
 
 def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemory, now: int) -> HostPlan:
-    """Return the plan of a host that the cluster has replaced: it stops all its containers, and removes none."""
+    """Return the plan for a fenced host, which is a host that the cluster has replaced.
+
+    The plan stops all of Corral's running containers on the host, and removes none of them.
+    """
     actions = _Actions(memory, now, may_run=False)
     for one in pick_own(state, have):
         if one.status == "running":
@@ -277,7 +283,7 @@ def plan_ended(state: State, host_id: int, ended: Collection[str], memory: Agent
 
 
 def split_report(observations: Sequence[Observation]) -> Iterator[tuple[Observation, ...]]:
-    """Split the report into pieces that replicas can apply in one step each."""
+    """Split container statuses into batches of at most MAX_OBSERVATIONS, so that each batch is quick to apply."""
     for start in range(0, len(observations), MAX_OBSERVATIONS):
         yield tuple(observations[start : start + MAX_OBSERVATIONS])
 

@@ -40,6 +40,8 @@ class AgentStep:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pull(AgentStep):
+    """Pull an image that the container needs."""
+
     image: str
     platform: str | None = None
     login: SealedLogin | None = None
@@ -71,7 +73,7 @@ class Launch(AgentStep):
 
     secrets: SealedFiles | None = None
     is_balancer: bool = False
-    """Whether it also needs HAProxy's files."""
+    """Whether the container is a load balancer, which also needs HAProxy's files before it starts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +92,8 @@ class Create(Launch):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start(Launch):
+    """Start a container that already exists in Docker."""
+
     external_id: str
     quick_exits: int = 0
     """The value of `Attempt.quick_exits` to record once the container has started."""
@@ -97,6 +101,8 @@ class Start(Launch):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stop(AgentStep):
+    """Stop a running container, and kill it if it has not exited after `timeout` seconds."""
+
     external_id: str
     timeout: float = STOP_TIMEOUT
     after: float = 0.0
@@ -115,6 +121,8 @@ class Restart(Launch):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Remove(AgentStep):
+    """Remove a container that is not running from Docker."""
+
     external_id: str
 
 
@@ -123,11 +131,14 @@ AnyAction = Pull | Resolve | Create | Start | Stop | Restart | Remove
 
 @dataclass(frozen=True, slots=True)
 class Quiescence:
-    """What a backup or restore does to a container."""
+    """Says that a backup or restore has temporarily paused or stopped a container, and why."""
 
     reason: QuiesceReason
     stops: bool
-    """Whether the container is stopped; otherwise it is only paused, and an exit is its own."""
+    """True if the backup or restore stops the container, and False if it only pauses the container.
+
+    If False, an exit of the container was not caused by the backup or restore.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,7 +305,11 @@ def note_image_arrived(memory: AgentMemory, image: str) -> AgentMemory:
 
 
 def has_fallback(memory: AgentMemory, action: AnyAction, code: EngineErrorCode) -> bool:
-    """Whether an error has a fallback: pulling the image, or naming the container by its uuid."""
+    """Whether the error `code` of a Create or Resolve step has a remedy that the agent has not tried yet.
+
+    The remedy for a missing or unsuitable image is a pull. The remedy for a name conflict is to name the container by
+    its uuid.
+    """
     before = memory.attempt(action.key)
     is_new = {
         "image-missing": not before.pulled,

@@ -15,6 +15,7 @@ MIN_FREE_FRACTION = 0.05
 IMAGE_RETENTION = 24 * 3600.0
 """Seconds for which an unneeded image is kept, since it may have been pulled in advance or be needed again."""
 IMAGE_RETENTION_WHEN_FULL = 300.0
+"""Seconds for which an unneeded image is kept while the disk is nearly full."""
 
 ImageUse = tuple[Container | Service, LaunchConfig, ImageBuild | None]
 """One use of an image: its user, the launch config that names it, and the id or digest that it is pinned to, if any."""

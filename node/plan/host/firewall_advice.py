@@ -38,7 +38,11 @@ def ports_for(orchestration: str) -> Sequence[tuple[int, Protocol]]:
 def describe_firewall(
     firewall: Firewall | None, api: int, peer: int, overlay: int, orchestration: str = ""
 ) -> tuple[Finding, ...]:
-    """Return `describe_ports` for Corral's `api`, `peer` and `overlay` ports and the ports of `orchestration`."""
+    """Return a finding with the firewall commands that open all ports which other hosts must reach on this host.
+
+    `api`, `peer` and `overlay` are Corral's port numbers. If `orchestration` is `kubernetes` or `swarm`, that
+    orchestrator's ports are included. The result is empty if `firewall` is None.
+    """
     own = [(api, "tcp"), (peer, "tcp"), (peer, "udp"), (overlay, "udp")]
     return describe_ports(firewall, [*own, *ports_for(orchestration)])
 

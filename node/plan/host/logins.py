@@ -41,7 +41,10 @@ class SealedLogin(msgspec.Struct, frozen=True):
 
 
 def pull_login(state: State, row: Container, host: Host) -> SealedLogin | None:
-    """Return the login for a container's image: the one that the launch config names, else the newest that fits."""
+    """Return the registry login with which `host` pulls the image of the container `row`, or None if there is none.
+
+    The login named in the container's launch config is preferred, then the newest login for the image's registry.
+    """
     return find_login(state, row.environment_id, row.launch.image, host, wanted=row.launch.registry_credential_id)
 
 

@@ -65,7 +65,10 @@ class NameTable(msgspec.Struct, frozen=True):
 
 
 def render_names(state: State, environment_id: int, dead: frozenset[NodeId], local_host_id: int) -> NameTable:
-    """Return the names of an environment; `dead` are the nodes that gossip has declared dead."""
+    """Return an environment's DNS records, as the DNS server of the host `local_host_id` serves them.
+
+    Containers on the nodes in `dead` are left out of the answers.
+    """
     renderer = NameRenderer(environment_id, local_host_id)
     for _ in renderer.follow(state, dead):
         pass

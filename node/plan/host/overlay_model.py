@@ -20,7 +20,7 @@ MARK = "corral overlay"
 """The `ifalias` that marks an interface as created by Corral, which may therefore change or remove it."""
 
 ROUTE_PROTOCOL = 99
-"""The `proto` of each route made here."""
+"""The routing protocol number (`proto` in `ip route`) that marks a route as created by the overlay."""
 
 LABEL_SUFFIX = ":dns"
 """Suffix of the label of the DNS server's address on the bridge. Cleanup recognises the address by it."""
@@ -77,7 +77,10 @@ def overlaps(one: str, other: str) -> bool:
 
 
 def vxlan_mac(gateway: str) -> str:
-    """Return the link address of a host's VXLAN device, derived from its gateway, so that it need not be looked up."""
+    """Return the MAC address of the VXLAN device on the host whose overlay address is `gateway`.
+
+    The MAC address is derived from the IP address, so hosts know each other's without a lookup.
+    """
     return ":".join(f"{part:02x}" for part in (0x0A, 0x43, *IPv4Address(gateway).packed))
 
 
@@ -304,7 +307,7 @@ class Conflict(msgspec.Struct, frozen=True):
 
 
 class Underlay(msgspec.Struct, frozen=True):
-    """An address over which others could reach this host."""
+    """A local address, with its interface and MTU, at which other hosts could reach this host."""
 
     link: str
     address: str

@@ -35,7 +35,10 @@ def digest(text: str) -> str:
 
 
 def script_chain(text: str) -> str:
-    """Return the name of an empty marker chain, which records in the table the digest of its rules, `text`."""
+    """Return the name of the empty marker chain for the nft rules in `text`: `script_` followed by their digest.
+
+    Listing the table then shows which version of the rules is loaded.
+    """
     return f"script_{digest(text)}"
 
 

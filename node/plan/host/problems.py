@@ -31,8 +31,10 @@ READ_ONLY: Collection[str] = ("log-entry", "disk", "release")
 NON_RAFT_PROBLEMS: Collection[str] = ("names", "copy")
 """Problems that do not concern a host's part in the Raft group."""
 HEALTHY_AFTER = 20.0
-"""Seconds without problems before a host reports that it is healthy: a disk that fails every few seconds counts as
-broken, and a disk that failed once soon counts as healthy again."""
+"""Seconds that a host must be free of problems before it reports itself as healthy again.
+
+The delay keeps a disk that fails every few seconds reported as broken throughout.
+"""
 
 _MESSAGES: Mapping[str, tuple[str, str]] = {
     "log-entry": (

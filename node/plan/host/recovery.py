@@ -31,7 +31,7 @@ class LogReport(msgspec.Struct, frozen=True, kw_only=True):
     generation: _Number
     """The generation of the host's log: see node.consensus.generations."""
     highest_index: _Number
-    """The last index of its log, or the start of a later generation that it knows of."""
+    """The last index of the host's log, or the index at which a later generation starts if the host knows of one."""
     term: _Number
     last_term: _Number
     last_index: _Number
@@ -179,7 +179,10 @@ def _truncated(texts: Collection[str]) -> tuple[str, ...]:
 GIVEN_UP = "was given up by `node recover`"
 """The phrase by which an expelled host recognises the refusal from `explain_given_up`."""
 REMOVED = "was removed from the cluster"
-"""The same for `explain_removed`.  Hosts of different releases compare both phrases, so they must never change."""
+"""The phrase by which a removed host recognises the refusal from `explain_removed`.
+
+Hosts of different releases match on this phrase and on GIVEN_UP, so neither may ever change.
+"""
 
 
 def explain_given_up(state: State, node: NodeId) -> str | None:
@@ -201,10 +204,13 @@ def generation_of(state: State) -> int:
 
 
 def is_fencing_refusal(why: str, generation: int, *, has_leader: bool) -> bool:
-    """Return whether a peer's reason for refusing this host proves that the cluster goes on without it.
+    """Whether `why`, a peer's reason for refusing this host, proves that the cluster goes on without this host.
 
-    A peer that merely does not know this host proves nothing: it may lag behind. Nor does one from a generation before
-    this host's `generation`. A host with a leader ignores the news of its removal until it has lost that leader.
+    That is the case if `why` says that a recovery has expelled this host. It is also the case if `why` says that this
+    host was removed, but only once this host has lost its leader (`has_leader` is false).
+
+    A refusal that names an older generation than this host's `generation` proves nothing. Nor does a refusal from a
+    peer that merely does not know this host, since that peer may lag behind.
     """
     named = re.search(r"\(generation ([0-9]{1,19})\)$", why)  # Release 0.4 names none.
     is_outdated = named is not None and int(named[1]) < generation

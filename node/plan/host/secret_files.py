@@ -50,8 +50,9 @@ class HostSecrets:
         return secrets_by_name(self._state, self._host.environment_id)
 
     def version_for(self, row: Container) -> int:
-        """Return a number that rises whenever a secret that the container mounts gets a new value; 0 if it
-        mounts none.
+        """Return the version of the secrets that the container `row` mounts, or 0 if it mounts none.
+
+        The version rises whenever any of these secrets gets a new value.
         """
         return secrets_version(row.launch, self._by_name)
 
@@ -64,6 +65,7 @@ class HostSecrets:
         return name in self._by_name
 
     def value_of(self, name: str) -> SealedValue:
+        """Return the encrypted secret called `name`, with this host's key for it. Raises KeyError if there is none."""
         row = self._by_name[name]
         copies = {} if row.secret is None else self._state.environment_keys[row.secret.key_id].copies
         return SealedValue(row, copies.get(self._host.seal_name))

@@ -41,7 +41,7 @@ class KeyTask:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MakeKey(KeyTask):
-    """Make a new key and give it to these hosts."""
+    """The task of generating a new key for the environment, and giving a copy to each host in `hosts`."""
 
     after: int
     """The id of the key that the new one replaces; 0 if there is none."""
@@ -50,7 +50,7 @@ class MakeKey(KeyTask):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareKey(KeyTask):
-    """Give a key that this host has to these hosts."""
+    """The task of giving a copy of `key`, which this host holds, to each host in `hosts`."""
 
     key: EnvironmentKey
     hosts: tuple[Host, ...]

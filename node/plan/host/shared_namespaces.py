@@ -46,8 +46,9 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
         return not self.is_complete or there.uses == self.uses
 
     def has_lost_network(self, there: EngineContainer) -> bool:
-        """Whether `owner` was restarted after the dependent container `there`, which leaves `there` without
-        a network.
+        """Whether the running container `there` has lost the network that it shares with `owner`.
+
+        This happens when `owner` restarts after `there` has started, because the restart makes a new network namespace.
         """
         return (
             self.network is not None

@@ -97,7 +97,7 @@ def shorten_hostname(name: str) -> str:
 
 
 def render_labels(container: Container, state: State) -> dict[str, str]:
-    """Our labels for a container; they replace a user's labels of the same names."""
+    """Return the labels that Corral sets on a container. They override user labels with the same names."""
     labels = {
         CLUSTER_LABEL: state.cluster.id,
         UUID_LABEL: container.uuid,

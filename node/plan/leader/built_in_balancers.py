@@ -30,8 +30,9 @@ class BuiltInBalancers:
         """Environment id → when its missing balancer was last requested; a quota may refuse it."""
 
     def steps(self, plan: PlanBuilder) -> Steps[None]:
-        """Add commands to `plan` that create missing balancers and remove unused ones, yielding to let
-        other tasks run.
+        """Add commands to `plan` that create missing balancers and remove unused balancers.
+
+        This is a generator that yields to let other tasks run.
         """
         state, now = plan.state, plan.now
         wanted = {row.environment_id for _, row, _ in published_domains(state)}

@@ -23,13 +23,13 @@ def plan_members(
 ) -> Config | None:
     """Return the next Raft configuration on the way from `config` to `hosts`, or None if no change is due or safe.
 
-    A removed host loses its vote first, since it may be turned off at any moment. That waits until a majority of the
-    remaining voters is not `dead`, or not even this change could be committed. Nodes in `lately_removed` stay as
-    learners (non-voters), so that they learn of their removal.
+    A removed host loses its vote first, since it may be turned off at any moment. This step waits until a majority of
+    the remaining voters is not in `dead`, because the change could not be committed otherwise. Nodes in
+    `lately_removed` stay as learners (non-voters), so that they learn of their removal.
 
-    `me` is the leader. If it is not in `hosts`, it leaves last (section 4.2.2 of Ongaro's Raft dissertation), once
-    another living voter is among `key_holders`, the nodes with the CA key. If it is the only voter, it first promotes a
-    learner from `caught_up`, the nodes whose log is up to date.
+    `me` is the leader. A leader that is not in `hosts` leaves last (section 4.2.2 of Ongaro's Raft dissertation). It
+    waits until another living voter is among `key_holders`, the nodes with the CA key. If the leader is the only voter,
+    it first promotes a learner from `caught_up`, the nodes whose log is up to date.
     """
     removed = {node for node in config.members if node not in hosts and node != me}
     removed_voters = [node for node in config.voters if node in removed]

@@ -66,9 +66,10 @@ def plan_cluster_upgrade(
 
 
 def has_trouble(host: Host, member: MemberView | None) -> bool:
-    """Whether the host's Docker is unresponsive, or its gossip entry `member` announces a problem other than a clone.
+    """Whether a host has a problem that would fail its health check after an upgrade, unless the upgrade fixes it.
 
-    Such a host would fail the health check after its upgrade, unless the new release fixes the problem.
+    That is an unresponsive Docker, or any problem announced in the host's gossip entry `member`. The problem `copy`
+    (another machine has used a copy of the host's data folder) does not count.
     """
     return host.engine_trouble in SILENT_ENGINE or (member is not None and member.problem not in ("", "copy"))
 

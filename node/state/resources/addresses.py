@@ -12,6 +12,7 @@ from ipaddress import AddressValueError, IPv4Address, IPv4Network
 import msgspec
 
 FIRST_CONTAINER_OFFSET = 2
+"""The lowest offset that a container can get: 0 is the network address and 1 is the gateway."""
 
 
 class Subnet(msgspec.Struct, frozen=True):
@@ -33,6 +34,7 @@ class Subnet(msgspec.Struct, frozen=True):
         return range(self.size // 2, self.size - 2)
 
     def address(self, offset: int) -> str:
+        """Return the address at `offset` in this subnet, in dotted form."""
         return str(IPv4Address(self.base + offset))
 
     def offset_of(self, address: str) -> int | None:
@@ -99,4 +101,5 @@ def _subnet_text(base: int, prefix: int) -> str:
 
 
 def subnet_count(network: str, prefix: int) -> int:
+    """Return how many subnets with the prefix length `prefix` fit into `network` (CIDR)."""
     return parse_subnet(network).size >> (32 - prefix)

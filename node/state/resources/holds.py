@@ -18,7 +18,11 @@ def hold_applies(hold: Hold, row: Container) -> bool:
 
 
 def is_held_volume(host: Host, name: str) -> bool:
-    """Whether a host's volume is about to leave, has not arrived completely, or is an outdated copy."""
+    """Return whether containers must not use the volume `name` on `host`.
+
+    That is so if a hold covers the volume, because it is about to leave or has not arrived completely, or if the host
+    has only an outdated copy.
+    """
     return name in host.outdated_volumes or any(name in hold.volumes for hold in host.holds)
 
 

@@ -35,6 +35,7 @@ class ServicePorts:
             self.add(new)
 
     def add(self, service: Service) -> None:
+        """Mark the public ports of `service` and of its sidekicks as used. A removed service has no ports."""
         for launch in _published(service):
             ports = self.by_environment[service.environment_id]
             for spec in wanted_ports(launch):
@@ -42,6 +43,7 @@ class ServicePorts:
                     ports.add(spec.protocol, spec.public, spec.bind, service.id)
 
     def discard(self, service: Service) -> None:
+        """Undo `add` for the same row."""
         for launch in _published(service):
             ports = self.by_environment[service.environment_id]
             for spec in wanted_ports(launch):

@@ -16,7 +16,10 @@ import msgspec
 from node.model import Container, Host, LaunchConfig, State, VolumeOptions
 
 MOVE_LABEL = "corral.move"
-"""A container's label: `no` keeps it on its host, `always` moves it without its data."""
+"""The container label that controls rescheduling to another host.
+
+With the value `no`, the container stays on its host. With `always`, it may move and leave its data behind.
+"""
 START_FIRST_LABEL = "corral.start_first"
 """A container's label: with `always` an upgrade may start it while the old one writes to the same data."""
 SHARED_SETTING = "storage.shared.folders"
@@ -231,7 +234,10 @@ def _parents(path: str) -> list[str]:
 
 
 def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: Callable[[int], bool]) -> Host:
-    """Return the host with these volumes and folders of a container recorded; `exists` is as in `trim_volumes`."""
+    """Return `host` with the volumes and folders `names` recorded as data of the service of the container `row`.
+
+    The record outlasts the container. `exists` tells whether a service id still exists; see `trim_volumes`.
+    """
     volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
     return msgspec.structs.replace(host, volumes=trim_volumes(volumes, [each for _, each in volumes], exists))
 
@@ -283,5 +289,5 @@ def anonymous_paths(rows: Iterable[Container]) -> list[str]:
 
 
 def overlap(source: str, name: str) -> bool:
-    """Whether two volumes or folders have files in common."""
+    """Return whether two mount sources are the same volume or folder, or one is a folder inside the other."""
     return source == name or (is_folder(name) and (is_within(name, [source]) or is_within(source, [name])))

@@ -17,6 +17,7 @@ ON_HOST = f"{NAME_LABEL}="
 """Prefix of a rule entry that selects a host by its name."""
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
+"""The label that, with the value `true`, makes a service run one container on each eligible host."""
 
 
 def is_global(labels: Mapping[str, str]) -> bool:

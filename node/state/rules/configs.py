@@ -21,7 +21,7 @@ from node.state.rules.published import find_duplicate_port, parse_port
 
 MAX_SCALE = 1000
 MAX_LABEL = 63
-"""A DNS label's length."""
+"""Maximum length of a DNS label, and so of the name of a stack, service or container, in characters."""
 MAX_FREE_NAME = 255
 """Maximum length of a free-form name or a host's name, in characters."""
 MAX_METADATA_DEPTH = 32
@@ -78,6 +78,7 @@ def check_container_name(name: str) -> None:
 
 
 def check_host_name(name: str) -> None:
+    """Validate a host's name: letters, digits, dots, hyphens and underscores, with a letter or digit at both ends."""
     _check(name, "host", _HOST, "letters, digits, ., - and _, a letter or digit at both ends", MAX_FREE_NAME)
 
 

@@ -154,12 +154,15 @@ def has_address(host: Host, bind: str) -> bool:
 
 
 def own_port_name(host: Host, port: PortBinding) -> str | None:
-    """What Corral itself uses that port for on `host`, if anything."""
+    """Return what Corral itself uses the public side of `port` for on `host`, such as "the API"; None if nothing."""
     return own_ports(host).get((port.protocol, port.public))
 
 
 def satisfies_spec(binding: PortBinding, spec: PortSpec) -> bool:
-    """Whether `binding` fulfils `spec`."""
+    """Return whether the assigned port `binding` matches the request `spec`.
+
+    If `spec` names no public port, any public port matches.
+    """
     return (binding.private, binding.protocol, binding.bind) == (spec.private, spec.protocol, spec.bind) and (
         spec.public is None or spec.public == binding.public
     )

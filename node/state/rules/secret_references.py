@@ -30,6 +30,7 @@ class UnsupportedReferenceError(RefusedError):
 
 
 def reference_to(name: str) -> str:
+    """Return the text `${secret:NAME}` that refers to the secret `name`."""
     return f"${{secret:{name}}}"
 
 

@@ -26,9 +26,10 @@ _ADVICE = (
 
 
 def contested_volume(service: ServiceConfig, shared: Collection[str] = ()) -> str | None:
-    """Return a volume or folder to which several containers of a service write, unless its label permits that.
+    """Return a volume or folder to which several containers of `service` would write, or None if there is none.
 
-    `shared` lists the folders that have the same files on all hosts.
+    The result is also None if the service permits several writers with the label `corral.volumes=shared`. `shared`
+    lists the folders that have the same files on all hosts.
     """
     launches = launches_of(service.launch, service.sidekicks)
     labels = {each.labels.get(VOLUMES_LABEL) for each in launches}
@@ -49,12 +50,14 @@ def shared_volume_warning(service: ServiceConfig) -> str | None:
 
 
 def check_single_writer(service: Service, scale: int, shared: Collection[str], field: str = "scale") -> None:
-    """Raise RefusedError if several containers would write to one volume at the new `scale`.
+    """Raise RefusedError if scaling `service` to `scale` would make several containers write to one volume.
 
-    Both the current launch config and the one that a rollback would restore count. A service that has, or once had,
-    several writers is exempt.
+    During an upgrade, the previous launch config is checked too, because a rollback would restore it.
 
-    `shared` is as in `contested_volume`, and `field` is the API field that the error names.
+    The check is skipped for a service whose scale is already above 1, or was before its replacement by another service
+    began. It is also skipped for a service that has had several writers before.
+
+    `shared` lists the folders that have the same files on all hosts. `field` is the API field that the error names.
     """
     earlier_scale = 0 if service.succession is None else service.succession.previous_scale
     if max(service.scale, earlier_scale) > 1 or service.had_several_writers:

@@ -125,12 +125,12 @@ def record_delivery(txn: Txn, command: c.RecordAlertDelivery) -> Done:
 
 @handles(c.ReportOutageAlert)
 def report_outage(txn: Txn, command: c.ReportOutageAlert) -> Done:
-    """Record afterwards that a host has alerted a receiver while the cluster had no leader.
+    """Record an outage alert that a host sent to a receiver while the cluster had no leader to record it.
 
     The leader then announces the end of the outage, as it does for any other problem.
 
-    Several hosts may report one outage. Only the first report counts: it raises the receiver's counter `outages`, and a
-    report with another value is ignored.
+    Several hosts may report the same outage, and only the first report counts. It increments the receiver's counter
+    `outages`, and a report whose `command.outages` differs from that counter is ignored.
     """
     row = _receiver(txn, command.id)
     if len(msgspec.msgpack.encode(command.item)) > MAX_ITEM_BYTES:

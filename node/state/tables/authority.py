@@ -38,7 +38,10 @@ def hosts_blocking_phase(rotation: CaRotation, hosts: Iterable[Host]) -> list[Ho
 
 @handles(RotateCa)
 def rotate_ca(txn: Txn, command: RotateCa) -> Done:
-    """Request a rotation, unless one is running. No phase will wait for the hosts in `command.without`."""
+    """Request a rotation of the CA, unless one is already running.
+
+    In both cases, the hosts in `command.without` are exempted: no phase waits for their confirmation.
+    """
     rotation = _latest(txn)
     without = {live_host(txn, each).id for each in command.without}
     without.update(host.id for host in txn.table(Host).values() if host.removed is None and host.id in rotation.without)

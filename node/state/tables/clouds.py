@@ -38,10 +38,12 @@ def runs_on_machine(host: Host, row: CloudMachine) -> bool:
 
 
 def host_of_machine(tables: Txn | State, row: CloudMachine) -> Host | None:
+    """Return the host that runs on the machine `row`, or None if there is none."""
     return next((host for host in tables.table(Host).values() if runs_on_machine(host, row)), None)
 
 
 def machine_of_host(tables: Txn | State, host: Host) -> CloudMachine | None:
+    """Return the cloud machine on which `host` runs, or None if Corral has no record of one."""
     return next((row for row in tables.table(CloudMachine).values() if runs_on_machine(host, row)), None)
 
 

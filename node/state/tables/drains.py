@@ -15,6 +15,7 @@ from node.state.tables.hosts import live_host
 from node.state.txn import Txn
 
 MAX_DEADLINE_MS = 30 * 24 * 3600 * 1000
+"""Longest allowed time from the request of a drain to its deadline, at which remaining containers are stopped."""
 
 
 def is_leaving(hosts: Mapping[int, Host], row: Container) -> bool:

@@ -32,12 +32,18 @@ RING_POINTS_PER_HOST = 16
 """Virtual nodes on the hash ring; more of them spread the load more evenly."""
 
 HealthState = Literal["initializing", "reinitializing", "healthy", "unhealthy"]
-"""`initializing`: not yet judged since the first start. `reinitializing`: not yet judged since a restart."""
+"""The health of a container.
+
+A container is `initializing` from its first start until its checks decide that it is `healthy` or `unhealthy`. It can
+then change between these two states. After a restart it is `reinitializing` until the checks decide again.
+"""
 
 
 class ObserverRing:
-    """Chooses observers by consistent hashing: when a host comes or goes, only the containers next to it on the ring
-    get another observer."""
+    """A consistent hash ring of hosts, which chooses the observers of each container.
+
+    When a host is added or removed, only the containers next to that host on the ring get another observer.
+    """
 
     def __init__(self, hosts: Iterable[int]) -> None:
         self.hosts = frozenset(hosts)
@@ -132,17 +138,22 @@ def _checked_health(row: Container) -> HealthState | None:
 
 
 def with_healthy_run(txn: Txn, before: Container, after: Container) -> Container:
-    """Return `after`, with `healthy_run` updated if a report has ended a healthy period of the container."""
+    """Return the container row `after`, noting in `healthy_run` if the container has just stopped being healthy.
+
+    `before` and `after` are the row before and after a host's report. `healthy_run` is set to the start count of the
+    run that was healthy, which `is_still_initializing` reads. Below the cluster feature level 5, nothing is noted.
+    """
     if txn.feature_level >= 5 and container_health(before) == "healthy" != container_health(after):
         return msgspec.structs.replace(after, healthy_run=before.seen.starts)
     return after
 
 
 def is_still_initializing(row: Container, unit: Iterable[Container]) -> bool:
-    """Whether a container with data has not been healthy since its start, so that its check must not kill it.
+    """Return whether an unhealthy container has data and has never been healthy since its last start.
 
-    It may be importing a dump or replaying its log, and after a kill it would come up healthy with part of its data.
-    `unit` is the container with its sidekicks, which may share their volumes with it.
+    Its health check must not kill such a container. It may be importing a dump or replaying its log, and after a kill
+    it would come up healthy with part of its data. Call this only for a container that is unhealthy now. `unit` is the
+    container with its sidekicks (helper containers), which may share their volumes with it.
     """
     kept = (each for each in unit if not may_lose_data(each.launch))
     has_data = any(each.anonymous_volumes or any(sources_of(each.launch).values()) for each in kept)

@@ -62,6 +62,7 @@ def live_host(txn: Txn, host_id: int) -> Host:
 
 
 def host_by_node(txn: Txn, node: NodeId) -> Host:
+    """Return the host whose daemon has the id `node`; raise RefusedError if it is unknown or removed."""
     host = _find(txn, node)
     if host is None:
         raise RefusedError("Not Found", f"node {node} is no member of the cluster")
@@ -342,7 +343,10 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
 
 @handles(ForgetVolume)
 def forget_volume(txn: Txn, command: ForgetVolume) -> Done:
-    """Delete the record that a host has a left-behind or outdated volume. No data is deleted."""
+    """Delete a volume from a host's lists of volumes that removed containers or a volume move have left behind.
+
+    Only the cluster's record changes; the data on the host is not deleted.
+    """
     row = live_host(txn, command.host_id)
     outdated = tuple(each for each in row.outdated_volumes if each != command.name)
     txn.put(msgspec.structs.replace(without_volumes(row, [command.name]), outdated_volumes=outdated))

@@ -16,7 +16,11 @@ from protocol.ids import NodeId
 
 
 def request_key_rotation(txn: Txn, cause: KeyCause) -> Done:
-    """Mark a rotation as due, for the leader to begin. Pending requests merge, and the strongest `cause` wins."""
+    """Mark a rotation as due, so that the leader begins it.
+
+    If one is already due, the two requests become a single rotation. Its cause is whichever of the two is listed later
+    in KeyCause.
+    """
     rotation = txn.cluster.key_rotation or KeyRotation()
     return _store(txn, replace(rotation, due=max(rotation.due, cause, key=get_args(KeyCause).index)))
 

@@ -63,6 +63,7 @@ def all_accounts(state: State) -> list[Account]:
 
 
 def is_fixed_account(account_id: int) -> bool:
+    """Return whether `account_id` is one of the built-in accounts that every cluster has."""
     return account_id in _FIXED
 
 

@@ -49,10 +49,10 @@ def remove_webhook(txn: Txn, command: RemoveWebhook) -> Done:
 
 
 def is_requested(stack: Stack, *, is_restricted: bool) -> bool:
-    """Return whether a pending redeploy request makes a caller's new request redundant.
+    """Return whether the stack already has a pending redeploy request that makes a new request redundant.
 
-    `is_restricted` says that the caller may not change privileged services. A pending request from such a caller does
-    not cover that of an unrestricted caller.
+    `is_restricted` says that the new requester may not change privileged services. Any pending request covers a
+    restricted requester. An unrestricted requester is covered only by a pending request that is unrestricted too.
     """
     return stack.redeploy_request is not None and (is_restricted or not stack.redeploy_request.is_confined)
 
@@ -77,7 +77,11 @@ def next_number(stack: Stack) -> int:
 
 @handles(AdvanceRedeploy)
 def advance_redeploy(txn: Txn, command: AdvanceRedeploy) -> Done:
-    """Begin the requested redeploy or, if it is running, record a service's progress or the redeploy's end."""
+    """Record the next step of the stack's redeploy with the number `command.number`.
+
+    If that redeploy is running, store a service's progress, the end of the redeploy, or both. If it is only requested,
+    begin it. Any other number is refused.
+    """
     stack = live_stack(txn, command.id)
     redeploy, request = stack.redeploy, stack.redeploy_request
     if redeploy is not None and redeploy.ended is None and command.number == redeploy.number:

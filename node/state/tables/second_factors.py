@@ -45,10 +45,10 @@ def remove_factor(txn: Txn, command: RemoveSecondFactor) -> Done:
 
 @handles(TrySecondFactor)
 def try_factor(txn: Txn, command: TrySecondFactor) -> Done:
-    """Record an attempt: consume a recovery code or a TOTP time step, or count a failure.
+    """Record an attempt to pass the second factor. The sender of the command has already verified the code.
 
-    The sender has already verified the code. A wrong code is counted and also returns Done. RefusedError means that the
-    code was used before, or that another attempt came between.
+    A correct recovery code or TOTP time step is marked as used. A wrong code increments the count of failures, and also
+    returns Done. RefusedError means that the code was used before, or that a concurrent attempt was recorded first.
     """
     row = txn.table(SecondFactor).get(command.id)
     if row is None or row.failures != command.failures:

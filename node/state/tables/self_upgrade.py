@@ -66,7 +66,10 @@ def _rollback_targets(txn: Txn, last: ClusterUpgrade) -> dict[str, HostUpgrade]:
 
 @handles(RollBackClusterUpgrade)
 def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done:
-    """Begin a rollback; it may be repeated, for hosts that were down."""
+    """Begin to return all hosts to the releases that they ran before the upgrade.
+
+    The command may be repeated, to roll back hosts that were down the first time.
+    """
     last = _latest(txn)
     if not last.may_roll_back(txn.feature_level):
         raise RefusedError("Conflict", f"the upgrade to {last.wheel.version} is finished: there is no way back")
@@ -85,7 +88,11 @@ def finish_cluster_upgrade(txn: Txn, command: FinishClusterUpgrade) -> Done:
 
 @handles(ReportHostUpgrade)
 def report_host_upgrade(txn: Txn, command: ReportHostUpgrade) -> Done:
-    """Record a host's progress. Any report ends its turn to restart, and the first failure fails the upgrade."""
+    """Record a host's progress in the upgrade.
+
+    If it was this host's turn to restart, any report ends the turn. If the host reports a failure during the rollout,
+    the whole upgrade enters the state `failed`.
+    """
     upgrade, host = _latest(txn, command.number), host_by_node(txn, command.node)
     if command.running and not _NAME.fullmatch(command.running):
         raise RefusedError("InvalidFormat", "this is no folder of a release", "running")

@@ -103,9 +103,10 @@ def check_requested_host(txn: Txn, launch: LaunchConfig, environment_id: int) ->
 
 
 def refuse_without_containers(name: str, kind: ServiceKind, field: str | None = None) -> None:
-    """Raise RefusedError if this kind of service has no containers.
+    """Raise RefusedError if services of the kind `kind` have no containers, like aliases and external services.
 
-    `name` is the service's name and `field` is the API field, both for the error.
+    Call it before an operation that needs containers. `name` is the service's name and `field` is the API field, both
+    for the error.
     """
     if not KINDS[kind].has_containers:
         message = f"{name} is an {KINDS[kind].label} and has no containers of its own"

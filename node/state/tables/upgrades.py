@@ -332,6 +332,7 @@ def restart_service(txn: Txn, command: RestartService) -> Done:
 
 @handles(RollBackUpgrade)
 def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
+    """Begin to roll back a service's unfinished upgrade, restoring the launch config from before the upgrade."""
     row = changeable_service(txn, command.id)
     done = transition_service(txn, row, "rollback")
     moved = txn.table(Service)[row.id]

@@ -95,6 +95,7 @@ def _store(txn: Txn, source: Host, move: VolumeMove) -> Done:
 
 @handles(CancelVolumeMove)
 def cancel_volume_move(txn: Txn, command: CancelVolumeMove) -> Done:
+    """Mark an unfinished move as failed, and lift its hold on the source so that the containers there run again."""
     source = live_host(txn, command.host_id)
     return _store(txn, source, replace(_open_move(source, command.uuid), step="failed", error="it was cancelled"))
 
@@ -155,7 +156,10 @@ def _moved(row: Container, target: Host, at: int) -> Container:
 
 @handles(ReleaseVolumes)
 def release_volumes(txn: Txn, command: ReleaseVolumes) -> Done:
-    """Lift the hold of a failed move from its target host, which has deleted the data that it received."""
+    """Remove the hold that a failed move has left on its target host.
+
+    The target sends this command after it has deleted the data that it received. Refused while the move is unfinished.
+    """
     host = host_by_node(txn, command.node)
     if command.uuid in open_moves(txn.table(Host)):
         raise RefusedError("Conflict", "that move is not over")

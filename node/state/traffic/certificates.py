@@ -58,7 +58,7 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
 
 
 def domain_names(state: State, environment_id: int) -> set[str]:
-    """Return the names that need a certificate."""
+    """Return the host names that an environment publishes as domains. Each of them needs a certificate."""
     return {domain.name for domain, _ in domains_of(state, environment_id)}
 
 
@@ -68,7 +68,10 @@ def issuer_of(state: State, environment_id: int) -> DomainIssuer | None:
 
 
 def challenge_thumbprint(state: State, environment_id: int) -> str:
-    """Return what follows `<token>.` in the answer to an http-01 challenge; empty as long as there is no account."""
+    """Return the key thumbprint of the environment's ACME account, or "" if it has no account yet.
+
+    The answer to an http-01 challenge is `<token>.<thumbprint>`.
+    """
     issuer = issuer_of(state, environment_id)
     return "" if issuer is None else issuer.thumbprint
 

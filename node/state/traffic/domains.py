@@ -89,7 +89,10 @@ def published_domains(state: State) -> list[tuple[Domain, Service, DomainSource]
 
 
 def domains_of(state: State, environment_id: int) -> Iterator[tuple[Domain, Service]]:
-    """Yield (domain, service) for an environment. By labels, several services of a stack may share a domain."""
+    """Yield (domain, service) for each domain that an environment publishes.
+
+    A domain occurs more than once if several services of a stack request it with Traefik labels.
+    """
     return ((domain, row) for domain, row, _ in published_domains(state) if row.environment_id == environment_id)
 
 
@@ -99,7 +102,10 @@ def backend_service_ids(row: Service) -> tuple[int, ...]:
 
 
 def domain_rules(state: State, environment_id: int) -> tuple[PortRule, ...]:
-    """Return a rule for each domain and service; the built-in balancer redirects plain HTTP to them."""
+    """Return the built-in balancer's HTTPS routing rules: one for each domain and each service behind it.
+
+    There are no rules for plain HTTP, which the balancer redirects to HTTPS.
+    """
     rules = (
         PortRule(
             protocol="https",

@@ -17,6 +17,7 @@ from node.state.resources.ports import LAST_PORT
 from node.state.rules.published import parse_port
 
 SSL_PORTS_LABEL = "io.rancher.loadbalancer.ssl.ports"
+"""The balancer's label that lists the listener ports on which it terminates TLS, separated by commas."""
 MAX_HOST_NAME, MAX_PATH = 253, 255
 """Maximum lengths of a rule's host name and URL path, in characters."""
 MAX_LINK_RULE = 600

@@ -30,6 +30,7 @@ class SelectorTerm(msgspec.Struct, frozen=True):
     key: str
     values: frozenset[str] = frozenset()
     is_negated: bool = True
+    """If True, the value of the label `key` must not be in `values`; if False, it must be in `values`."""
 
 
 @lru_cache(maxsize=4096)

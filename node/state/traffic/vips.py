@@ -17,6 +17,7 @@ from node.state.txn import Txn
 from node.state.units import resolve_sidekick_name
 
 VIP_NETWORK = "169.254.64.0/18"
+"""The link-local range from which the virtual IPs of services are allocated."""
 MAX_VIPS = 4096
 """Maximum number of virtual IPs per environment. Each costs a netfilter chain on every host of the environment."""
 

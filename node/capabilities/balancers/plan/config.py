@@ -94,6 +94,7 @@ class HaproxyConfig(msgspec.Struct, frozen=True):
 
 
 def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyConfig:
+    """Render `haproxy.cfg` and the files that it refers to, for a layout and its current target containers."""
     maps: dict[str, str] = {}
     certificates = {f"{digest_of(each)}.pem": each for each in layout.certificates}
     served = [f"{file} {each.name}".strip() for file, each in certificates.items()]

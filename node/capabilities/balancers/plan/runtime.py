@@ -45,6 +45,7 @@ def parse_description(response: str) -> str | None:
 
 
 def parse_stats(response: str) -> StatsByProxy:
+    """Parse the CSV output of HAProxy's `show stat`; lines without valid proxy and server names are skipped."""
     head, *lines = response.removeprefix("# ").split("\n")
     columns = head.split(",")[:100]
     found: dict[str, dict[str, ProxyStats]] = {}

@@ -8,7 +8,11 @@ import msgspec
 MAX_TARGETS = 1000
 """Maximum number of targets listed in a status."""
 TargetState = Literal["down", "draining", "up"]
-"""A target is `down` if it fails its health check or has had only errors, and `draining` while it is removed."""
+"""The state of a target, which is an address and port to which a load balancer forwards.
+
+`up`: the target gets traffic. `down`: it fails its health check, or has produced only errors. `draining`: it is no
+longer configured, and HAProxy keeps it only until its open connections have ended.
+"""
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):

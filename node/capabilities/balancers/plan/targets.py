@@ -25,9 +25,9 @@ MAX_ALIAS_LINKS = 1024
 
 
 class TargetSource(msgspec.Struct, frozen=True, order=True):
-    """Where a rule forwards to: a port of one service, or of all services that match a label selector.
+    """The destination of a forwarding rule: a port of one service, or of all services that match a label selector.
 
-    `service_id` is 0, or `selector` is empty, if the rule does not use it.
+    `service_id` is 0 if the rule names no service, and `selector` is empty if the rule has no selector.
     """
 
     service_id: int
@@ -105,6 +105,7 @@ class TargetFinder:
         self._answering: dict[int, list[Container]] = {}
 
     def container_servers(self, sources: Iterable[TargetSource]) -> Iterator[ContainerServer]:
+        """Yield a target for each serving container of the services that `sources` select."""
         return (
             ContainerServer(address, source.port, source.send_proxy, service.id, row.id)
             for source in sources
@@ -114,6 +115,7 @@ class TargetFinder:
         )
 
     def external_servers(self, sources: Iterable[TargetSource]) -> Iterator[ExternalServer]:
+        """Yield a target for each address and host name of the external services that `sources` select."""
         return (
             ExternalServer(address, source.port, source.send_proxy, service.id, external.health_check)
             for source in sources

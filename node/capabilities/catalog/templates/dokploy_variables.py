@@ -212,13 +212,16 @@ class Variables:
         return self.for_compose(self._filled[key])
 
     def proposed(self, value: str) -> str:
-        """Expand a value of the converted compose file with each question's default, or a sample if one is required."""
+        """Return what a `value` of the converted compose file would be if the user accepted all default answers.
+
+        A required question without a default gets a sample answer.
+        """
         asked = (self.questions[name] for name in names_in(value) if name in self.questions)
         defaults = {each["variable"]: _example(each) for each in asked}
         return self._spend(expand(value, defaults, lambda _: None))
 
     def with_defaults(self, marked: str) -> str:
-        """Replace each mark by its question's default, or "0".
+        """Replace each mark in `marked` by its question's default answer, or by "0" if the question has no default.
 
         This is for texts that are needed before launch, such as paths.
         """

@@ -44,7 +44,7 @@ class Template:
     """The metadata of one application in a catalog, without its compose files."""
 
     folder: str
-    """The template's id within its catalog: its folder's name, after SWARM_PREFIX for a Swarm template."""
+    """The template's id within its catalog: its folder's name, prefixed with SWARM_PREFIX for a Swarm template."""
     path: str
     """The path of the template's folder in the catalog."""
     name: str

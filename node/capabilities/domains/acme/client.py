@@ -20,6 +20,7 @@ from node.capabilities.domains.acme.keys import load_key
 from node.config import VERSION
 
 REQUEST_TIMEOUT = 30
+"""Timeout of one HTTP request to the ACME server, in seconds."""
 
 
 class OrderRun:

@@ -12,9 +12,9 @@ import msgspec
 from protocol.join import Finding
 
 MAX_PAIRS = 300
-"""Target limit on the pairs of hosts probed in one run; enough for all pairs of 25 hosts.
+"""Soft limit on the number of host pairs probed in one run; enough for all pairs of 25 hosts.
 
-However large the cluster, each host still probes at least one other.
+A very large cluster exceeds it, since each host still probes at least one other host.
 """
 MAX_NAMED = 3
 """Number of host names that a report row lists before "and N more"."""

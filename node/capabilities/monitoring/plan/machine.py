@@ -105,7 +105,7 @@ def read_addresses(routes: str) -> tuple[str, ...]:
 
 
 def read_load(loadavg: str) -> tuple[float, float, float]:
-    """Return the load of /proc/loadavg."""
+    """Return the load averages over one, five and fifteen minutes from the contents of /proc/loadavg."""
     one, five, fifteen = (float(word) for word in loadavg.split()[:3])
     return one, five, fifteen
 

@@ -90,7 +90,7 @@ class KubeObjectReconciler:
             return f"waits for Kubernetes: {error}"
 
     async def contents(self) -> list[str]:
-        """Return the names of some user-created objects of each kind."""
+        """List up to MAX_NAMED user-created objects of each kind, as kind and name: `secret shop/db`."""
         found = []
         for kind, path, fields in _USER_RESOURCES:
             query = {"labelSelector": f"{addons.OWN_LABEL}!=corral", "fieldSelector": ",".join(fields)}

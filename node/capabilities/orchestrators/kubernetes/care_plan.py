@@ -23,7 +23,7 @@ MIN_SILENCE = 25.0
 NOTICED_AFTER = 5.0
 """Assumed seconds from when a host is declared down until Corral begins to watch its kubelet's Lease.
 
-They are subtracted from the configured delay after which the workloads of a dead host move.
+`is_dead` subtracts this time from the configured delay after which the workloads of a dead host move.
 """
 
 _WORD = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
@@ -63,7 +63,10 @@ def is_node_reconciler(state: State, host: Host) -> bool:
 
 
 def follow_lease(before: LeaseWatch | None, renewed: str | None, now: float) -> LeaseWatch:
-    """Return the watch `before`, updated with the Lease's current `renewTime`; None starts a new watch."""
+    """Return the watch `before`, updated with `renewed`, the Lease's current `renewTime`.
+
+    If `before` is None, a new watch starts at `now`, which is in seconds on trio's clock.
+    """
     if before is None:
         return LeaseWatch(renewed, now)
     return before if before.renewed == renewed else LeaseWatch(renewed, now, has_changed=True)

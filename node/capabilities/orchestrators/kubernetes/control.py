@@ -41,8 +41,10 @@ SNAPSHOT_RETRY_MS = 600_000
 RECOVERY_ADVICE = (
     "if that is for good, run `node kubernetes recover` (after `node recover`, if `node status` has no leader)"
 )
+"""Advice that ends the error messages about an etcd that has lost its quorum or its data."""
 _FIRST = ("etcd", "kube-apiserver")
 DOCS_ADVICE = "see The control plane in docs/orchestration.md"
+"""Advice in the error message for a host whose etcd data belongs to another Kubernetes."""
 
 log = logging.getLogger("corral.kubernetes")
 
@@ -71,9 +73,10 @@ class ControlPlaneReconciler:
         """When the daily snapshot is tried again, and why it has failed."""
 
     def is_control(self, state: State, host: Host) -> bool:
-        """Return whether this host is a voting etcd member with data, or holds the data that a recovery has restored.
+        """Return whether this host holds a complete copy of etcd's data.
 
-        An etcd learner does not count, since its data may be incomplete.
+        That is true of a voting etcd member with data on disk, and of the host that has just restored etcd in a
+        recovery. An etcd learner does not count, since its data may be incomplete.
         """
         plane = control_plane_of(state, host.environment_id)
         if plane and plane.recovery and [each.step for each in plane.hosts] == ["started"]:
@@ -356,7 +359,7 @@ class ControlPlaneReconciler:
 
 
 def api_hosts(state: State, environment_id: int) -> list[Host]:
-    """Return the hosts that are to run an apiserver."""
+    """Return the hosts of an environment that should run an apiserver, which are the voting members of its etcd."""
     plane = control_plane_of(state, environment_id)
     ids = [each.host_id for each in plane.hosts if each.step in VOTING] if plane else []
     return [host for each in ids if (host := state.hosts.get(each)) is not None and host.removed is None]

@@ -18,7 +18,7 @@ from node.model import ControlHost, ControlPlane, ControlStep, Host, KubernetesR
 from node.plan.engine_health import is_engine_responsive
 
 GRACE_MS = 120_000
-"""How long a member may be silent before it is replaced: a reboot takes less."""
+"""Milliseconds for which an etcd member may be unresponsive before it is replaced; a reboot takes less."""
 JOIN_MS = 300_000
 """How long a new member may take to join, including its image pulls."""
 VOTING: tuple[ControlStep, ...] = ("member", "voting")
@@ -51,7 +51,7 @@ class ControlPlaneView:
 
     @property
     def spares(self) -> list[Host]:
-        """The hosts that could become members."""
+        """The hosts that could be added to etcd: they pass `is_fit`, are no control hosts, and report no problem."""
         free = (host for host in self.hosts.values() if is_fit(host) and self.entry(host.id) is None)
         return [host for host in free if host.orchestrator is not None and host.orchestrator.phase != "problem"]
 
@@ -81,26 +81,29 @@ class EtcdMember(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class RecordHosts:
-    """Write the control hosts into the state."""
+    """The action that replaces the list of control hosts in the record with `hosts`."""
 
     hosts: tuple[ControlHost, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class PrepareEtcd:
-    """Write the settings with which an empty etcd starts."""
+    """The action that writes the configuration with which this host's etcd starts, without data, as member `entry`."""
 
     entry: ControlHost
 
 
 @dataclass(frozen=True, slots=True)
 class DropData:
-    """Delete this host's data, once its etcd has ended."""
+    """The action that deletes this host's etcd data, once its etcd container is gone."""
 
 
 @dataclass(frozen=True, slots=True)
 class AddLearner:
-    """Add a host to etcd, and then to the record."""
+    """The action that adds the host at the IP `address` to etcd as a learner (a non-voting member).
+
+    `then` is the change of the record that follows once etcd has accepted the learner.
+    """
 
     address: str
     then: RecordHosts
@@ -142,7 +145,11 @@ def _new(picture: ControlPlaneView, host_id: int, step: ControlStep, token: str)
 
 
 def may_start_empty(plane: ControlPlane, entry: ControlHost, file: MemberFile) -> bool:
-    """Whether a host without data may start etcd."""
+    """Return whether a host that has no etcd data may start etcd for its `entry` in the record.
+
+    Only a new membership (step `founding` or `learning`) may start empty. A member that has had data and lost it may
+    not. `file`, the host's on-disk note, tells the two cases apart.
+    """
     if file.plane == plane.uuid and file.token == entry.token:
         return not file.has_run and entry.step in ("founding", "learning")
     return entry.step == "learning" or (entry.step == "founding" and file.plane != plane.uuid)

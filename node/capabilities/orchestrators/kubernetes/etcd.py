@@ -18,6 +18,7 @@ from node.ports import EngineError, OrchestratorError
 
 TIMEOUT = 2.0
 FAILURES = (OrchestratorError, EngineError)
+"""The exceptions that a request to etcd can raise."""
 
 
 class _Header(msgspec.Struct):

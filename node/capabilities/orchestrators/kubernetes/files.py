@@ -8,6 +8,7 @@ from node.capabilities.orchestrators.kubernetes import layout
 from node.state.resources.addresses import parse_subnet
 
 NETWORK_NAME = "corral"
+"""The name of the CNI network to which pods are attached."""
 MAX_PODS = 110
 
 
@@ -20,13 +21,16 @@ class HostSetup:
     subnet: str
     """This host's part of Corral's overlay network, as a CIDR; pods get their addresses from it."""
     bridge: str
+    """The name of the Linux bridge of Corral's overlay network."""
     mtu: int
     pause_image: str
     plugins: Path
     """The directory of the CNI plugin binaries."""
     resolver_file: str
+    """The path of the resolv.conf that the kubelet uses as its `resolvConf`."""
     has_systemd_cgroups: bool
     may_lower_oom_scores: bool
+    """Whether the host has CAP_SYS_RESOURCE, which containerd needs to lower a container's OOM score."""
 
 
 def render_containerd(setup: HostSetup) -> str:

@@ -82,7 +82,7 @@ class TlsDialer:
 
 
 class ApiFinder:
-    """Selects an apiserver, and fails over only when it is not ready and another one is.
+    """Selects the apiserver that this host uses, and keeps it until it is not ready while another apiserver is.
 
     `folder` is the host's Kubernetes folder, which holds the client certificate.
     """

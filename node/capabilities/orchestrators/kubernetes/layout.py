@@ -13,14 +13,16 @@ from node.model import Host
 
 API_PORT = 6443
 ETCD_PORT = 2379
-"""For clients, on 127.0.0.1."""
+"""The port on which etcd serves clients; it listens only on 127.0.0.1."""
 ETCD_PEER_PORT = 2380
 KUBELET_PORT = 10250
 
 SERVICE_NETWORK = "10.43.0.0/16"
+"""The CIDR from which Kubernetes Services get their cluster IPs."""
 API_ADDRESS = "10.43.0.1"
 """Virtual IP whose port 443 is forwarded to a working apiserver, even before kube-proxy runs on the host."""
 DNS_ADDRESS = "10.43.0.10"
+"""The cluster IP of the DNS Service that pods query."""
 DOMAIN = "cluster.local"
 
 RUNTIME = Path("/run/corral-containerd")
@@ -47,6 +49,7 @@ EPOCH = "epoch"
 """Name of the file with the time (Unix ms) of the last etcd disaster recovery that this host has applied."""
 
 MOUNT = "/etc/kubernetes"
+"""The path at which a component's container sees its folder of certificates."""
 CA = "ca.crt"
 ETCD_CA = "etcd-ca.crt"
 FRONT_PROXY_CA = "front-proxy-ca.crt"
@@ -95,12 +98,12 @@ class Leaf:
 
 
 def component_folder(folder: Path, component: Component) -> Path:
-    """Return where a component's files are on the host; `folder` is the keeper's."""
+    """Return the host directory with a component's certificates, below the host's Kubernetes `folder`."""
     return folder / "pki" / component
 
 
 def container_path(file: str) -> str:
-    """Return where a container finds one of its files."""
+    """Return the path at which a component's container sees the file named `file` from its `component_folder`."""
     return f"{MOUNT}/{file}"
 
 

@@ -29,8 +29,9 @@ TAIL_BYTES = 4096
 STOP_TIMEOUT = 10.0
 CALL_TIMEOUT = 120.0
 STEADY_AFTER = 20.0
-"""Seconds that a program must run before its failure is forgotten."""
+"""Seconds that a program must run after a start to count as working, which clears `HostProgram.failure`."""
 RESTART_DELAY = 5.0
+"""Least number of seconds between a start of a program and its restart after it has exited."""
 
 _UNIT = ("Delegate=yes", "KillMode=process", "LimitNOFILE=1048576", "TasksMax=infinity", "OOMPolicy=continue")
 

@@ -14,7 +14,7 @@ from node.model import ControlPlane, Host
 
 DAY_MS = 86_400_000
 KEPT_DAYS = 5
-"""Number of recent days of which the first snapshot is kept."""
+"""The first snapshot of a day is kept for this many of the most recent days that have snapshots."""
 KEPT_NEWEST = 2
 """Number of newest snapshots that are always kept: a backup reads its snapshot a moment after requesting it."""
 _NAME = re.compile(r"20[0-9]{6}T[0-9]{6}Z-1h[0-9]{1,18}")
@@ -58,7 +58,10 @@ class EtcdRecoveryPlan:
 
 
 def snapshot_name(now: int, host_id: int) -> str:
-    """Return a name that sorts by time."""
+    """Return the name for a snapshot that the host `host_id` takes at `now`, such as `20260131T120000Z-1h3`.
+
+    Sorting these names sorts the snapshots by time.
+    """
     return f"{datetime.fromtimestamp(now // 1000, UTC):{_TIME}}-1h{host_id}"
 
 

@@ -121,7 +121,10 @@ def _remove_cgroups(root: str) -> None:
 
 
 def undo_rules(saved: str) -> str:
-    """Return what `iptables-restore --noflush` needs to delete Kubernetes' chains, given `iptables-save`."""
+    """Return the input for `iptables-restore --noflush` that deletes Kubernetes' chains and the jumps to them.
+
+    `saved` is the output of `iptables-save`.
+    """
     lines, chains = [], []
     for line in saved.splitlines():
         words = line.split()

@@ -27,6 +27,7 @@ OWN, RESTORED = "snapshots", "restored-snapshots"
 OWN is in the keeper's folder, and RESTORED beside that folder. Each has a subfolder per control plane.
 """
 ENDING = ".db.gz"
+"""The suffix that follows a snapshot's name in its file name."""
 PIECE_BYTES = 512 * 1024
 """Size of the chunks in which a snapshot is sent to another host."""
 HASH_BYTES = 32
@@ -86,7 +87,7 @@ class SnapshotWriter:
 
 
 def names_in(folder: Path) -> list[str]:
-    """Return the snapshots in a control plane's folder."""
+    """Return the names, without ENDING, of the snapshots in a control plane's snapshot folder."""
     names = (path.name.removesuffix(ENDING) for path in folder.glob(f"*{ENDING}"))
     return [name for name in names if plan.taken_at(name) is not None]
 

@@ -86,7 +86,8 @@ class KubeWorker:
     def keep_running(self, host: Host, overlay: str, pause_image: str, target: str) -> str:
         """Reconcile the pod network, containerd and the kubelet; return what the host is waiting for, or "".
 
-        `target` is the address of an apiserver, or "".
+        `target` is the IP address of the apiserver that the kubelet should use. If it is empty, no apiserver is known
+        yet and the kubelet is not started. `pause_image` is the image for pod sandboxes.
         """
         if not host.facts.mtu or not Path("/sys/class/net", pods.BRIDGE).exists():
             return "waits for the overlay network"

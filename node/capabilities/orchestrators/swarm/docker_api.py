@@ -89,6 +89,7 @@ class DockerSwarm:
         return str((await self._call("GET", "/swarm"))["JoinTokens"]["Worker"])
 
     async def rotate_tokens(self) -> None:
+        """Replace the swarm's worker and manager join tokens, so that the old tokens stop working."""
         swarm = await self._call("GET", "/swarm")
         query = f"version={swarm['Version']['Index']}&rotateWorkerToken=true&rotateManagerToken=true"
         await self._call("POST", f"/swarm/update?{query}", swarm["Spec"])
@@ -116,6 +117,7 @@ class DockerSwarm:
         return bool(await self._call("GET", f"/containers/json?filters={quote(json.dumps({'label': [TASK_LABEL]}))}"))
 
     async def has_bridge(self) -> bool:
+        """Return whether Docker's network `docker_gwbridge` exists on this host."""
         return any(each["Name"] == "docker_gwbridge" for each in await self._call("GET", "/networks"))
 
     async def remove_bridge(self) -> None:

@@ -45,17 +45,22 @@ LEADER_TIMEOUT_MS = 30_000
 FOREIGN = (
     "Docker is in a swarm that is not this environment's: if nobody needs it, run `docker swarm leave --force` there"
 )
-"""Status message for a host in an unknown swarm. The constants below are status messages too."""
+"""Status message for a host whose Docker is in a swarm that does not belong to its environment."""
 LIVE_RESTORE = "Swarm does not work with live-restore: turn that off in /etc/docker/daemon.json, and reload Docker"
+"""Status message for a host whose Docker has `live-restore` enabled."""
 LOCKED = "the swarm is locked (autolock): run `docker swarm unlock` on this host"
+"""Status message for a manager that waits for its autolock key."""
 NO_MAJORITY = (
     "no manager with a majority answers; running tasks go on. Bring the managers back. If they are lost for good, run "
     "`node swarm recover`; if `node status` shows no leader either, `node recover` comes first"
 )
+"""Status message for a host that reaches no manager with a quorum."""
 STALE_ADDRESS = (
     "Swarm keeps this manager's old address, {}, so no other host can become one: give the host that address back"
 )
+"""Status message for a sole manager whose IP has changed; `{}` stands for the address that Swarm still lists."""
 UNREACHABLE = "the managers cannot reach this host: open TCP 2377 between the hosts, and see Docker's log"
+"""Status message for a host that the managers do not list as ready."""
 
 log = logging.getLogger("corral.swarm")
 

@@ -25,11 +25,20 @@ LAST_POOL = "172.30.0.0/16"
 """Fallback address pool, for an overlay that takes all of 10.0.0.0/8."""
 
 SwarmAction = Literal["claim", "found", "force", "record", "join", "follow", "leave", "wait", "stay", "foreign"]
-"""A host's next action.
+"""A host's next action towards membership in its environment's swarm.
 
-`claim`: ask to become the founder. `found`: create the swarm. `force`: recover it with `--force-new-cluster`. `record`:
-write the new swarm's id to the state. `follow`: stay, and note the record's epoch. `wait`: wait for the founding to
-finish. `stay`: the membership is right. `foreign`: Docker is in an unknown swarm, which is left alone.
+The founder of a new swarm takes the first three actions in order:
+
+- `claim`: ask the cluster to name this host the founder.
+- `found`: create the swarm, as `docker swarm init` does.
+- `record`: write the new swarm's id to the cluster state.
+- `force`: as the founder in a recovery, make this host the only manager with `--force-new-cluster`.
+- `wait`: do nothing until the founder has created or recovered the swarm.
+- `join`: join the recorded swarm as a worker.
+- `follow`: remain in the swarm after a recovery, and write the new epoch to the host's note.
+- `leave`: give up a membership from an earlier epoch, in order to join or create a swarm afterwards.
+- `stay`: change nothing, since the host is in the right swarm.
+- `foreign`: change nothing, since Docker is in a swarm that the cluster state does not know.
 """
 
 
@@ -47,10 +56,11 @@ def status_of(host: Host) -> OrchestratorStatus:
 def recognise(
     local: LocalSwarm, note: MembershipNote | None, choice: str, record: SwarmRecord | None, hosts: Sequence[Host]
 ) -> MembershipNote | None:
-    """Return `note`, updated from what Docker reports; None if Docker is in no swarm, or in a foreign swarm.
+    """Identify the swarm that Docker is in, and return the host's up-to-date membership note for it.
 
-    A missing note is rebuilt if Docker is in the recorded swarm. It then gets `choice`: the environment's uuid and the
-    time at which it chose Swarm.
+    Returns None if Docker is in no swarm, or in a foreign swarm. Normally the result is `note`, updated from `local`.
+    If `note` is missing or does not match, but Docker is in the swarm of `record`, a new note is built. `choice` is
+    used only for that new note: it is the environment's uuid and the time at which the environment chose Swarm.
     """
     if local.state == "inactive":
         return None

@@ -21,10 +21,10 @@ Availability = Literal["active", "pause", "drain"]
 
 
 class LocalSwarm(msgspec.Struct, frozen=True, kw_only=True):
-    """What the Docker of this host knows without a majority of managers."""
+    """The swarm membership of this host, as `docker info` reports it even while the managers have no quorum."""
 
     state: str
-    """inactive, pending, active, error or locked."""
+    """Docker's `LocalNodeState`: `inactive` (in no swarm), `pending`, `active`, `error` or `locked`."""
     node_id: str = ""
     address: str = ""
     is_manager: bool = False
@@ -33,7 +33,7 @@ class LocalSwarm(msgspec.Struct, frozen=True, kw_only=True):
     mark: str = ""
     """The value of the swarm's MARK_LABEL; empty unless this is a manager with a majority."""
     managers: dict[str, str] = {}
-    """Address with port → node id."""
+    """The node id of each manager that this Docker knows, by the manager's `IP:port`."""
     error: str = ""
     has_live_restore: bool = False
 
@@ -53,7 +53,7 @@ class SwarmNode(msgspec.Struct, frozen=True, kw_only=True):
     is_voter: bool = False
     """Whether the node is actually a member of the managers' Raft group."""
     is_reachable: bool = False
-    """Whether it is a voter that the leader hears."""
+    """Whether the node is a voter (see `is_voter`) that Swarm's leader can reach."""
     is_leader: bool = False
     address: str = ""
     """The manager address with its port; voters only."""

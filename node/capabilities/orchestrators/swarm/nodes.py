@@ -63,6 +63,7 @@ def is_in_charge(roster: Roster, node_id: str) -> bool:
 
 
 def availability_of(host: Host) -> Availability:
+    """Return the Swarm availability for a host's node: `drain` in a drain, else `active` or, if inactive, `pause`."""
     return "drain" if host.drain is not None else "active" if host.state == "active" else "pause"
 
 
@@ -86,7 +87,11 @@ def _labels(node: SwarmNode, host: Host) -> dict[str, str]:
 
 
 def to_remove(roster: Roster, overdue: Collection[str]) -> list[SwarmNode]:
-    """Return the nodes to remove from the swarm; `overdue` have been unhealthy for GRACE_MS."""
+    """Return the nodes to remove from the swarm.
+
+    `overdue` holds the ids of the nodes that have been unhealthy for GRACE_MS. A voter is never returned, since it must
+    be demoted first.
+    """
     # Docker does not demote a manager that is no voter, as after a recovery or a promotion that has failed.
     ours = (each for each in roster.nodes if not each.is_voter and (each.id in roster.hosts or each.id in roster.gone))
     return [each for each in ours if each.id in overdue or (each.id in roster.gone and not each.is_ready)]

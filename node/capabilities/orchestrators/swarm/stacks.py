@@ -18,7 +18,10 @@ from node.ports import STACK_LABEL, OrchestratorError
 
 DEPLOY_TIMEOUT = 40.0
 REMOVE_TIMEOUT = 15.0
-"""Seconds; together with DEPLOY_TIMEOUT less than the caller's timeout."""
+"""Seconds allowed for removing a stack.
+
+A failed first deployment is removed again, so DEPLOY_TIMEOUT plus this must stay below the caller's timeout.
+"""
 MAX_BUSY = 4
 """Most stacks that may be changed at the same time."""
 MAX_DETAIL = 2000

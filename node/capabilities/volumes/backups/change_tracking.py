@@ -24,9 +24,10 @@ TIMESTAMP_MARGIN_NS = 2 * 10**9
 
 
 def flush(places: Iterable[Path]) -> int:
-    """Flush the file systems of these files or folders, and return a time that all later writes have in their ctime.
+    """Flush the file systems that hold the files or folders `places` to disk, and return a cutoff time.
 
-    The time is in nanoseconds since the epoch, for `mark_changed`.  Raises OSError.
+    Any file that is written after this call has a ctime at or after the cutoff. The cutoff is in nanoseconds since the
+    epoch; pass it to `mark_changed` as `since`. Raises OSError.
     """
     since = time.time_ns() - TIMESTAMP_MARGIN_NS
     for place in places:

@@ -42,7 +42,10 @@ STEP_TIMEOUT = 3600.0
 STALL_TIMEOUT = 60.0
 """Seconds without progress after which paused or stopped containers go on, and the backup fails."""
 MAX_QUIESCE_ATTEMPTS = 3
-"""How often one backup pauses or stops its containers, if it then finds the repository locked."""
+"""Most times that one backup pauses or stops its containers.
+
+An attempt is given up, and the containers resume, if another host has locked the repository.
+"""
 PRECOPY = "corral-precopy"
 """The restic tag of precopies.  They lack the tags by which restores and retention find snapshots."""
 FLUSHED = "flushed"
@@ -136,7 +139,11 @@ class VolumeTaskRun:
         return "; ".join(self._results)
 
     def give_way(self) -> None:
-        """Let a restore go first: end the wait for a lock or the removal of old snapshots, but no copying."""
+        """Cut this backup short where that is harmless, so that a waiting restore can start sooner.
+
+        A backup that still waits for the repository's lock fails. A backup that is already removing old snapshots skips
+        the rest of that and succeeds. Copying data is never interrupted.
+        """
         self._optional_step.cancel()
 
     async def _back_up(self) -> None:

@@ -98,8 +98,10 @@ class Quiescer:
                 self.on_release()
 
     async def quiesce(self, mode: BackupMode, *, readers: bool) -> None:
-        """Pause or stop the containers that now run with the volumes of the current `holding` block; raises
-        EngineError.
+        """Pause or stop, as `mode` says, the running containers that use the volumes of the current `holding` block.
+
+        Containers that only read the volumes are included if `readers` is true. Raises EngineError if Docker fails, or
+        if such a container does not belong to the cluster.
         """
         found = [each for each in await self.offload(self.files.containers_with, self._names) if readers or each.writes]
         ours = {each.external_id: each for each in await self.engine.list_containers()}
@@ -118,7 +120,11 @@ class Quiescer:
                 await self.offload(self.files.pause, container.external_id)
 
     async def release(self, *, may_start: bool) -> None:
-        """Unpause the recorded containers and, if `may_start`, start stopped ones; EngineError if Docker is down."""
+        """Resume the containers that are recorded as paused or stopped; raises EngineError if Docker is down.
+
+        Paused containers are always unpaused. Stopped containers are started only if `may_start` is true, and otherwise
+        stay recorded for a later call.
+        """
         for external_id in self._noted.paused:
             await self.offload(self.files.unpause, external_id)
         self._noted.paused = []

@@ -66,7 +66,11 @@ def restored_in(staging: Path) -> Path:
 
 
 def swap_all(moves: Sequence[tuple[Path, Path, Path]]) -> None:
-    """For each (restored, live, kept), move `live` to `kept` and `restored` to `live`. An error undoes all swaps."""
+    """Replace the live data of several volumes with restored data. If one replacement fails, the others are undone.
+
+    Each entry of `moves` has three paths, `(restored, live, kept)`. The current data at `live` moves to `kept`, and the
+    data at `restored` moves to `live`. Raises OSError.
+    """
     done = []
     try:
         for restored, live, kept in moves:

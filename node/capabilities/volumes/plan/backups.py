@@ -24,6 +24,7 @@ The backup is not made at once: the empty volume may be about to be restored, an
 before that.
 """
 RETRY_MS = 900_000
+"""Longest time from the creation of a scheduled backup that has failed until the next attempt."""
 LATE_MS = 3_600_000
 """A backup is overdue when the last successful backup is older than two intervals plus this time."""
 
@@ -168,9 +169,10 @@ def _is_on_trial(state: State, row: Container) -> bool:
 
 
 def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, int] | None]:
-    """Yield (container, problem, since when a backup is missing) for each failing backup schedule.
+    """Yield `(container, message, due)` for each container whose scheduled backups are failing.
 
-    Each healthy schedule yields None, so that the caller can let other tasks run.
+    `message` says what is wrong, and `due` is the time since which a backup has been missing. Each healthy schedule
+    yields None instead, so that the caller can let other tasks run.
     """
     for each in _scheduled(state, lambda row: True):
         due = each.row.created

@@ -40,12 +40,19 @@ def tag_of(name: str, value: str) -> str:
 
 
 def group_tag(name: str, size: int) -> str:
-    """Return the tag of the `size` snapshots that show the volumes of one backup at the same instant."""
+    """Return the `group` tag, which ties together the snapshots that one backup takes at the same instant.
+
+    `name` identifies the group, and `size` is the number of snapshots (one per volume) in a complete group.
+    """
     return tag_of("group", f"{name}/{size}")
 
 
 def torn_groups(groups: Iterable[str]) -> set[str]:
-    """Return the groups that lack snapshots, given the value of the tag `group` of each snapshot in a repository."""
+    """Return the tag values of the incomplete groups: those whose number of snapshots is not the `size` in their tag.
+
+    `groups` has the value of the `group` tag (see `group_tag`) of each snapshot in a repository, or "" for a snapshot
+    without that tag.
+    """
     return {group for group, count in Counter(groups).items() if group and not group.endswith(f"/{count}")}
 
 

@@ -127,7 +127,10 @@ def _why_there(allocations: Allocations, scheduler: Scheduler, row: Container, o
 
 @contextmanager
 def without_containers(allocations: Allocations, rows: Sequence[Container]) -> Iterator[None]:
-    """Temporarily remove containers from `allocations`; their images still count as present."""
+    """Remove the containers `rows` from `allocations` for the duration of the `with` block.
+
+    Their images still count as present on their hosts.
+    """
     images = [(row.host_id, row.launch.image_uuid) for row in rows if row.host_id is not None and row.seen.external_id]
     for row in rows:
         allocations.discard(row)

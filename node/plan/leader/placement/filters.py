@@ -237,8 +237,10 @@ class HasAddress(Filter):
 
 @dataclass(frozen=True)
 class FreePorts(Filter):
-    """The requested host ports are free, and enough others are free for ports whose host side is chosen
-    automatically.
+    """The host has free ports for all of the unit's published ports.
+
+    Each explicitly requested host port must be free. For mappings that name no host port, enough other ports must be
+    free for the scheduler to choose from.
     """
 
     remedy = "free the port or add a host"

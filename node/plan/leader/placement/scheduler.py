@@ -91,8 +91,9 @@ class Scheduler:
         return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
 
     def free_slots(self, service: Service) -> Iterator[int]:
-        """Yield a service's unused slot numbers without end: first those that left volume data behind, then
-        from 1 up.
+        """Yield a service's unused slot numbers, as an endless sequence.
+
+        Slots that have left volume data on a host come first, so that the data is reused. The others follow from 1 up.
         """
         held = self._allocations.numbers(service.id)
         with_data = self.volumes(service.environment_id).slots_with_data(service)
@@ -175,7 +176,7 @@ class PlacementSearch:
         self._refresh_volume_filters()
 
     def avoid(self, host_id: int | None) -> None:
-        """Prefer all other hosts to this one from now on; None: avoid none."""
+        """Prefer any other host to `host_id` in later placements. Replaces the previous call; None avoids no host."""
         preferences = tuple(each for each in self._preferences if not isinstance(each, OtherHost))
         preferences += () if host_id is None else (OtherHost(host_id),)
         if preferences != self._preferences:
@@ -189,8 +190,10 @@ class PlacementSearch:
             self._filters, self._ranking, self._last = filters, None, None
 
     def place_in(self, service: Service, number: int) -> Placement | Unschedulable:
-        """Place a unit in the free slot `number`, on the host with the slot's data and, if possible, at its old
-        address.
+        """Choose a host, address and ports for a unit that fills the free slot `number` of `service`.
+
+        If the slot has left volume data on a host, only that host fits. If the slot has retained an IP address, that
+        address is reused where possible.
         """
         home = self._volumes.slots_with_data(service).get(number)
         return self.place(service.retained.get(str(number)), () if home is None else (home,))

@@ -122,8 +122,8 @@ class VolumeHomes:
     ) -> tuple[Filter, ...]:
         """Return the filters that restrict a new unit to the homes of its volumes.
 
-        Normally the unit must go to a home that lacks a container of its service, if there is one. `in_place` lifts
-        that rule, for a unit that replaces another on the same host.
+        If some homes of a volume have no container of the service `service_id`, the unit must go to one of those homes.
+        Pass `in_place` to lift that rule for a unit that replaces another unit on the same host.
         """
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):

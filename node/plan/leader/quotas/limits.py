@@ -98,7 +98,7 @@ DEFAULT_QUOTAS = Quotas()
 
 MAX_ALARMS = 20
 RESULT_BYTES = 2048
-"""Upper bound on the stored result of a proposal: an id and a message."""
+"""Upper bound, in bytes, on the result that the state keeps for one Raft proposal: an id and a message."""
 AUDIT_ROW_BYTES = 4 * (3 * MAX_TEXT + 8 * MAX_WORD) + 512
 """Upper bound on an audit log row, at four bytes per character."""
 
@@ -277,7 +277,7 @@ def _limit_of(state: State, number: int, quotas: Quotas) -> int:
 
 
 def read_mib(value: str) -> int | None:
-    """Return the quota in a value of SETTING, or None if it is no number."""
+    """Parse a value of SETTING as a quota in MiB. Return None unless it is a whole number of at most six digits."""
     return int(value) if value.isascii() and value.isdecimal() and len(value) <= 6 else None
 
 

@@ -45,6 +45,7 @@ HEADROOM_BYTES = 640
 STAGED: tuple[Table, ...] = ("containers", "services", "stacks", "hosts")
 """The tables whose rows get the full HEADROOM_BYTES."""
 HEADROOM: dict[Table, int] = {table: HEADROOM_BYTES if table in STAGED else 64 for table in TABLES}
+"""Extra bytes charged for each row, by table, to cover the statuses and messages that the row gains later."""
 CONTAINER_BYTES = 768
 """A container's row without its launch config, as it is first written."""
 PORT_BYTES = 64
@@ -68,7 +69,7 @@ def _row_bytes(row: object) -> int:
 
 
 def unit_bytes(launch: LaunchConfig, sidekicks: Iterable[Sidekick] = ()) -> int:
-    """Return the size of one container of a service with its sidekicks."""
+    """Return the quota bytes charged for one container of a service together with its sidekicks (sidecars)."""
     return sum(map(container_bytes, launches_of(launch, sidekicks)))
 
 
@@ -96,6 +97,7 @@ class Growth(msgspec.Struct, frozen=True):
 
     @property
     def used(self) -> int:
+        """All bytes that count toward the quota: those written now, plus those of containers created later."""
         return self.stored + self.planned
 
     @property
@@ -120,6 +122,7 @@ class UsageTotals:
 
     @property
     def used(self) -> int:
+        """All bytes that count toward the quota: `stored`, plus those of containers that are still to be created."""
         return self.stored + max(0, self.planned)
 
     def bytes_of(self, table: Table) -> int:

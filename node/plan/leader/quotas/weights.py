@@ -33,8 +33,9 @@ _lists = attrgetter(
 
 
 def weight_of(value: Any) -> int:
-    """Return the extra bytes to charge for the list and map entries in `value`: a row, a command or a field
-    of either.
+    """Return the extra bytes to charge for the list and map entries in `value`.
+
+    `value` is a row of the state, a command, or a field of a row or command.
     """
     if isinstance(value, LaunchConfig):
         values = sum(map(len, filter(None, _lists(value))))

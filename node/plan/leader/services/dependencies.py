@@ -37,9 +37,11 @@ class _Unmet(NamedTuple):
 def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
     """Return whether `service`, whose containers are `rows`, must still wait for a dependency. This does not block.
 
-    If so, add a command to `plan` that names the dependency in the service's status message, preferring a failing one.
-    A waiting upgrade may also be rolled back, if the dependency has failed for good or the wait keeps a lost container
-    from being replaced.
+    If it must wait, add a command to `plan` that names the dependency in the service's status message. Of several unmet
+    dependencies, a failing one is named first.
+
+    A waiting upgrade may also be rolled back, for either of two reasons: the dependency has failed for good, or the
+    wait keeps a container on a dead host from being replaced.
     """
     upgrade = service.upgrade if service.state == "upgrading" and service.scale else None
     begins_upgrade = upgrade is not None and upgrade.after == service.create_index

@@ -11,10 +11,13 @@ from node.state.units import launches_of
 
 
 def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:
-    """Remove a global service's misplaced containers, and return (effective scale, the `rows` that count toward it).
+    """Plan the removal of a global service's misplaced containers, and work out how many containers it needs.
 
-    This adds removals to `plan` for duplicates, and for containers on hosts that the host rules now exclude. It creates
-    nothing: the caller scales the service to the result.
+    `rows` are the service's containers. Removals are added to `plan` for duplicates on a host, and for containers on
+    hosts that the service's host rules now exclude. Nothing is created.
+
+    Return the number of hosts that should run a container, and the containers that count toward that number. The caller
+    scales the service to that number.
 
     Containers on hosts that are down, or drained past their deadline, do not count, since they return with their host.
     A deactivated host keeps its container but gets no new one. The same holds for a host that fails a container

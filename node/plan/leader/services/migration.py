@@ -22,10 +22,12 @@ from node.state.tables.drains import is_leaving
 def migrate(
     plan: PlanBuilder, service: Service, rows: list[Container]
 ) -> Steps[tuple[list[Container], Requeue | None]]:
-    """Add commands to `plan` that advance the service's moves and begin new ones, a tenth of its scale at a time.
+    """Add commands to `plan` that advance the service's container moves, and begin new moves.
 
-    `rows` are the service's containers. Return the rows that count toward the scale, which include only one container
-    of each old and new pair. Also return when to plan again, or None if no move has to wait.
+    `rows` are the service's containers. At most a tenth of the scale moves at a time, but at least one container.
+
+    Return a pair. The first item lists the containers that count toward the scale, where a moving container and its
+    replacement count as one. The second item is the event after which to plan again, or None if no move has to wait.
     """
     counting = {row.id: row for row in rows}
     moving = set[int]()

@@ -14,7 +14,10 @@ from node.state.tables.health import container_health, health_now, is_still_init
 BATCH_DIVISOR = 10
 """A service's scale divided by this is how many containers may be replaced at a time; at least one."""
 STARTING_MS = 60_000
-"""The longest time for which a starting container delays further replacements, in case it never becomes healthy."""
+"""Longest time, in milliseconds, for which a container that is still starting delays further replacements.
+
+The limit is needed because the container may never become healthy.
+"""
 
 
 def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Requeue | None:

@@ -23,9 +23,10 @@ from node.state.service_states import STATE_TRAITS
 
 
 def next_scales(old: int, new: int, final: int, batch: int) -> tuple[int, int]:
-    """Return the next scales of the outgoing and the incoming service; unchanged once the upgrade is complete.
+    """Return the scales of the outgoing and the incoming service after one more step of the upgrade.
 
-    `old` and `new` are their current scales, `final` is the target for `new`, and `batch` the size of one step.
+    `old` and `new` are their current scales, `final` is the target for `new`, and `batch` the size of one step. Once
+    the upgrade is complete, the result equals (`old`, `new`).
     """
     if new < final and old + new <= final:
         return old, min(new + batch, final)

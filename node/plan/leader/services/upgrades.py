@@ -77,8 +77,9 @@ class Slot(msgspec.Struct, frozen=True):
 
     @property
     def is_down(self) -> bool:
-        """Whether the other container is missing, not running or not healthy, so that replacing it costs no
-        capacity.
+        """Whether the `other` container is missing, not running or not healthy.
+
+        Replacing such a container costs the service no capacity.
         """
         if self.other is None or not self.runs_other or self.other.seen.status != "running":
             return True

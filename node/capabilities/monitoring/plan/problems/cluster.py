@@ -26,7 +26,7 @@ EXPIRES_SOON_MS = 14 * DAY_MS
 """How long before its expiry an uploaded certificate is reported."""
 CA_EXPIRES_SOON_MS = 180 * DAY_MS
 ROTATION_MS = 600_000
-"""A step of a CA rotation that takes longer than this is reported as stuck."""
+"""Milliseconds after which an unfinished step of a CA rotation is reported as stuck."""
 _CLUSTER = ProblemSubject("cluster", None, "cluster")
 
 
@@ -161,7 +161,8 @@ def problems_of_receivers(state: State) -> Iterator[Problem]:
 def undated_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     """Yield the problems of state backups, cloud machines and quotas.
 
-    They are undated: their records do not say when they began, so `since` is `now` until the caller corrects it.
+    These problems are "undated": the state does not record when they began. Each has `since` set to `now`, and the
+    caller replaces that with the time at which the problem was first seen.
     """
     if (explanation := explain_state_backups(state, now)) is not None:
         yield _warning("backup", "backup", *explanation, now)

@@ -38,7 +38,10 @@ def _problem(host: Host, kind: ProblemKind, severity: Severity, what: str, advic
 
 
 def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | None:
-    """Return the problem if a host or its Docker is down. The restart during an upgrade of Corral does not count."""
+    """Return the problem that reports `host` or its Docker as down, or None if there is no such outage.
+
+    A removed host has no outage. Neither has a host whose turn it is to restart in an upgrade of Corral.
+    """
     name, upgrade = host.name, state.cluster.upgrade
     if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
         return None

@@ -101,7 +101,10 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def silent(self) -> frozenset[NodeId]:
-        """The nodes that do not answer while there is no leader to mark them down; empty while there is a leader."""
+        """The nodes that do not answer this node while the cluster has no leader.
+
+        The set is empty while there is a leader, because the leader then marks such hosts as down in the state.
+        """
         if self.stale_since is None:
             return frozenset()
         return self.lost | {node for node, member in self.members.items() if member.status in ("dead", "left")}

@@ -28,7 +28,7 @@ from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 ROWS_PER_STEP = 500
 """Rows processed between two yields to the event loop."""
 SLOW_MS = 600_000
-"""A container that is not ready after this time is in trouble."""
+"""Milliseconds after which a container that is still not ready counts as failing."""
 STOPPED_CODES = (137, 143)
 """Exit codes after SIGKILL and SIGTERM."""
 
@@ -46,7 +46,7 @@ class ServiceTally:
     unknown: Container | None = None
     """The first container whose host or Docker does not respond."""
     restarted: Container | None = None
-    """A running container that has restarted several times unrequested."""
+    """A container that is healthy now, but has restarted several times without anyone requesting it."""
 
 
 @dataclass(slots=True)
