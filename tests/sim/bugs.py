@@ -134,6 +134,63 @@ BUGS: tuple[Bug, ...] = (
         "source.outdated_volumes",
         ("moves",),
     ),
+    # Claims on volumes, and fencing.
+    Bug(
+        "a task begins while its volume moves",
+        "node.state.resources.volume_claims",
+        '"move": ("container",),',
+        '"move": ("container", "backup", "restore"),',
+        ("claims",),
+    ),
+    Bug(
+        "a move begins while its volume is restored",
+        "node.state.resources.volume_claims",
+        '"restore": ("container", ',
+        '"restore": ("move", "container", ',
+        ("claims",),
+    ),
+    Bug(
+        "an outdated copy is backed up",
+        "node.state.resources.volume_claims",
+        '"outdated": ("restore", ',
+        '"outdated": ("backup", "restore", ',
+        ("claims",),
+    ),
+    Bug(
+        "a late restore gives a volume that has moved a second home",
+        "node.state.tables.volume_backups",
+        "        _claim_home(txn, command, host)",
+        "        pass",
+        ("claims",),
+    ),
+    Bug(
+        "a rescue removes a host that was back in the meantime",
+        "node.state.tables.volume_backups",
+        "(host.since or 0) <= since",
+        "True",
+        ("claims",),
+    ),
+    Bug(
+        "a database is scaled to two servers",
+        "node.state.tables.services",
+        "    check_single_writer(before, after.scale, shared)\n",
+        "",
+        ("claims",),
+    ),
+    Bug(
+        "a replaced host serves on",
+        "node.host.agent",
+        "if self._is_fenced():",
+        "if False:",
+        ("claims",),
+    ),
+    Bug(
+        "a restart ends the fence",
+        "node.membership.fence",
+        "if (record := self._record) != self._saved:",
+        "if (record := None) != self._saved:",
+        ("claims",),
+    ),
     # Upgrades of Corral itself.
     Bug(
         "the level rises before an upgrade is finished",

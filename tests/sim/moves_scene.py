@@ -5,7 +5,7 @@ cables cut, leaders change, disks fill, replicas lag and answers are lost, at an
 twice, and wherever it runs it has each row that it has ever written.
 """
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from random import Random
 from typing import Any, cast
@@ -85,7 +85,7 @@ class MovingHost:
     async def run(self) -> None:
         while True:
             async with trio.open_nursery() as self.daemon:
-                self.agent = Agent(node_id(self.id), cast(Any, self), self.engine, now_ms=now_ms)
+                self.agent = self.make_agent(self.daemon)
                 self.mover = VolumeMover(node_id(self.id), self, self.engine, self.agent, self.open_stream)
                 for part in (self.agent, self.mover):
                     self.daemon.start_soon(part.run)
@@ -93,6 +93,9 @@ class MovingHost:
             # The disk knows of a commit only with the next entry.
             self.daemon, self.applied = None, max(0, self.applied - 1)
             await trio.sleep(self.story.rng.choice([0.1, 3]))
+
+    def make_agent(self, daemon: trio.Nursery) -> Agent:
+        return Agent(node_id(self.id), cast(Any, self), self.engine, now_ms=now_ms)
 
     async def _follow(self) -> None:
         while True:
@@ -156,7 +159,7 @@ class MovesStory:
         database = launch(data_volumes=("settings:/settings", FOLDER))
         self.log = [with_service(with_stack(grown(3)), "db", launch=database)]
         self.planner = Planner()
-        self.hosts = [MovingHost(self, number) for number in (1, 2, 3)]
+        self.hosts: Sequence[MovingHost] = [MovingHost(self, number) for number in (1, 2, 3)]
         self.rows: set[str] = set()
         self.runs_on: int | None = None
         self.lived = 0.0

@@ -10,6 +10,7 @@ from tests.sim.faults import Scenario
 SCENES = (
     *("cluster", "group", "tree", "gossip", "disk", "state", "services"),
     *("entry", "limits", "subsystems", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
+    "claims",
 )
 
 
@@ -46,6 +47,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "copies": _play_copies,
         "recovery": _play_recovery,
         "moves": _play_moves,
+        "claims": _play_moves,
         "self-upgrade": _play_self_upgrade,
     }
     with quiet("corral", "trio"):
@@ -158,9 +160,10 @@ def _play_self_upgrade(scenario: Scenario, show: Callable[[str], None]) -> Outco
 
 
 def _play_moves(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.claims_scene import ClaimsStory
     from tests.sim.moves_scene import MovesStory
 
-    story = MovesStory(scenario.seed, show)
+    story = (ClaimsStory if scenario.scene == "claims" else MovesStory)(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

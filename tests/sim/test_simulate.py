@@ -175,6 +175,11 @@ def test_volumes_move_without_losing_a_row(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
+def test_volume_has_one_home_and_one_server_whatever_operations_coincide(seed: int) -> None:
+    assert played(short(seed, scene="claims")).failure is None
+
+
+@pytest.mark.parametrize("seed", range(3))
 def test_copied_host_is_one_host(seed: int) -> None:
     assert played(short(seed, scene="copies")).failure is None
 

@@ -43,7 +43,7 @@ from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.spec import render_labels
 from node.state.builds import build_in_use
 from node.state.protection import privileges_of
-from node.state.resources.holds import why_held
+from node.state.resources.volume_claims import why_held
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import is_past_drain_deadline, with_effective_desired
 from node.state.tables.health import container_health

@@ -41,6 +41,7 @@ from node.http.server.errors import ApiError
 from node.model import Container, Service, State
 from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
+from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import is_folder
 
 MAX_USERS = 100
@@ -139,8 +140,9 @@ async def _check_unused(state: State, row: Volume) -> None:
         _name_of(state, each.row) + (" (for a rollback)" if each.is_for_rollback else "")
         for each in islice(users_of(index, latest), 5)
     ]
-    if copy_status(state, latest) == "incomplete":
-        raise ApiError("Conflict", f"{row.name} stays: it is the target of a move, see `node volume moves`")
+    host, name = state.hosts.get(row.host_id), row.engine_name or row.name or ""
+    if host is not None and (claim := blocking_claim(host, [name], "removal", state.volume_tasks.values())):
+        raise ApiError("Conflict", f"{row.name or row.path} stays: {claim.explanation}")
     if users or row.name is None:
         why = f"it is used by {', '.join(users)}: remove them first" if users else "it goes with its container"
         raise ApiError("Conflict", f"{row.name or row.path} stays: {why}")

@@ -50,8 +50,8 @@ from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
-from node.state.resources.holds import hold_applies
 from node.state.resources.slot_volumes import limit_anonymous_volumes
+from node.state.resources.volume_claims import hold_applies
 from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.drains import with_effective_desired
 from node.state.units import unit_dependencies

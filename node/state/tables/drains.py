@@ -10,7 +10,7 @@ import msgspec
 from node.commands import AddContainer, DelayMove, DrainHost, MoveContainer, StopDrainedHost
 from node.model import Container, Done, Drain, Host, RefusedError
 from node.state.handlers import handles
-from node.state.resources.holds import why_held
+from node.state.resources.volume_claims import why_held
 from node.state.tables.hosts import live_host
 from node.state.txn import Txn
 

@@ -13,8 +13,8 @@ from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, Report
 from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
-from node.state.resources.holds import is_leaving_volume
 from node.state.resources.slot_volumes import MAX_PATH
+from node.state.resources.volume_claims import check_unclaimed
 from node.state.resources.volumes import (
     MAX_NAME,
     data_on_host,
@@ -63,11 +63,11 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
     if not 0 < len(command.volumes) <= MAX_TASK_VOLUMES or len(command.command) > MAX_COMMAND:
         limits = f"1 to {MAX_TASK_VOLUMES} volumes, and a command of at most {MAX_COMMAND} characters"
         raise RefusedError("MaxLimitExceeded", f"a backup or a restore has {limits}", "volumes")
-    for each in command.volumes:
-        _check_volume(txn, command, each)
-        _check_not_moved(txn, command, host, each.name)
+    _check_volumes(txn, command, host)
     if command.dead_host_id:
         _check_rescue(txn, command, host)
+    elif command.operation == "restore" and txn.feature_level >= 5:
+        _claim_home(txn, command, host)
     for row in txn.table(VolumeTask).values():
         # Idempotent, so that an interrupted CLI call that is run again attaches to its existing task.
         if row.finished is None and all(getattr(row, each) == getattr(command, each) for each in _CONFIG_FIELDS):
@@ -102,11 +102,27 @@ def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> No
         raise RefusedError("Conflict", f"{name} has files of the repository: restore its snapshot into another folder")
 
 
-def _check_not_moved(txn: Txn, command: CreateVolumeTask, host: Host, name: str) -> None:
-    if any(name in hold.volumes for hold in host.holds) or (txn.feature_level >= 5 and is_leaving_volume(host, name)):
-        raise RefusedError("Conflict", f"{name} is being moved: see `node volume moves`")
-    if command.operation == "backup" and name in host.outdated_volumes:
-        raise RefusedError("Conflict", f"{host.name} has only an outdated copy of {name}: see `node volume ls`")
+def _check_volumes(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
+    claimant = host if txn.feature_level >= 5 else replace(host, volume_moves=())  # In 0.4 only holds count.
+    for each in command.volumes:
+        _check_volume(txn, command, each)
+        check_unclaimed(claimant, [each.name], "restore" if command.operation == "restore" else "backup")
+
+
+def _claim_home(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
+    """Make `host` the home of the volumes that a restore creates there; raise RefusedError if one has another home.
+
+    The request may stem from a state in which a volume had not moved yet. And a service that is created during the
+    restore must not start with an empty volume on another host.
+    """
+    known = {each.name for each in data_on_host(txn.view(), host.id)}
+    new = {each.name: each for each in command.volumes if each.name not in known}
+    others = (each for each in txn.table(Host).values() if each.environment_id == host.environment_id)
+    elsewhere = {name for each in others if each.removed is None for name, _ in each.volumes if name in new}
+    for name, volume in new.items():
+        if volume.path or name in elsewhere or txn.allocations.volumes.get((host.environment_id, name)):
+            raise RefusedError("Conflict", f"{volume.title} is no longer on {host.name}: see `node volume ls`")
+    txn.put(_with_volumes(txn, host, new.values()))
 
 
 def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
@@ -181,11 +197,12 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     dead = txn.table(Host).get(row.dead_host_id)
     if state == "running" and row.is_replacing:
         message = row.message  # An earlier report has come late.
-    if state == "done" and row.dead_host_id and (dead is None or dead.up or dead.removed is not None):
+    if state == "done" and row.dead_host_id and not _has_stayed_down(txn, dead, row.created):
         state = "failed"
         message = f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
     elif state == "done" and row.operation == "restore":
-        _assign_restored_volumes(txn, row, host)
+        outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
+        txn.put(replace(_with_volumes(txn, host, row.volumes), outdated_volumes=outdated))
         if dead is not None:
             remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
     finished = None if state == "running" else txn.at
@@ -195,14 +212,21 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     return Done("volumeTask", row.id)
 
 
-def _assign_restored_volumes(txn: Txn, row: VolumeTask, host: Host) -> None:
-    """Record the newly restored volumes on the host, so that their containers are scheduled there."""
+def _has_stayed_down(txn: Txn, host: Host | None, since: int) -> bool:
+    """A host that was back for a while may have newer data, or have moved its volumes to a third host."""
+    if host is None or host.up or host.removed is not None:
+        return False
+    return txn.feature_level < 5 or (host.since or 0) <= since
+
+
+def _with_volumes(txn: Txn, host: Host, volumes: Iterable[TaskVolume]) -> Host:
+    """Return `host` as the home of `volumes`, so that their containers are scheduled there."""
 
     def exists(service_id: int) -> bool:
         return service_id in txn.table(Service) and txn.table(Service)[service_id].removed is None
 
     known = {each.name for each in data_on_host(txn.view(), host.id)}
-    new = [each for each in row.volumes if each.name not in known]
+    new = [each for each in volumes if each.name not in known]
     named = (*host.volumes, *((each.name, each.service_id) for each in new if not each.path))
     slots = host.anonymous_volumes + tuple(
         SlotVolume(
@@ -216,6 +240,5 @@ def _assign_restored_volumes(txn: Txn, row: VolumeTask, host: Host) -> None:
         for each in new
         if each.path and exists(each.service_id)
     )
-    outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
-    host = replace(host, volumes=trim_volumes(named, [each for _, each in named], exists), outdated_volumes=outdated)
-    txn.put(replace(host, anonymous_volumes=trim_volumes(slots, [each.service_id for each in slots], exists)))
+    host = replace(host, volumes=trim_volumes(named, [each for _, each in named], exists))
+    return replace(host, anonymous_volumes=trim_volumes(slots, [each.service_id for each in slots], exists))

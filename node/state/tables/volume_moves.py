@@ -22,6 +22,7 @@ from node.state.resources.migration_groups import (
     migration_groups_on,
     replaced_units,
 )
+from node.state.resources.volume_claims import check_unclaimed
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
 
@@ -46,11 +47,25 @@ def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
     check_movable(group, services, txn.settings)
     check_target(source, target, group, rows.get(target.id, {}).values())
+    if txn.feature_level < 5:
+        _check_no_task_at_level_4(txn, source, target, volumes)
+    return group
+
+
+def _check_no_task_at_level_4(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...]) -> None:
+    """Release 0.4 lets a task begin during a move, and so must look for tasks at each step."""
     for task in txn.table(VolumeTask).values():
         is_near = task.finished is None and task.host_id in (source.id, target.id)
         if is_near and any(each.name in volumes for each in task.volumes):
             raise RefusedError("Conflict", f"a {task.operation} of these volumes is not over: see `node volume tasks`")
-    return group
+
+
+def _check_unclaimed_at_level_4(source: Host, target: Host, names: set[str]) -> None:
+    """Replicas store refusals, so these are in the words of release 0.4."""
+    busy = [each.volumes for each in source.volume_moves if each.is_open]
+    if any(map(names.intersection, busy + [each.volumes for each in source.holds + target.holds])):
+        message = "these volumes are being moved, or the rest of a move is being deleted: see `node volume moves`"
+        raise RefusedError("Conflict", message)
 
 
 @handles(MoveVolume)
@@ -59,14 +74,12 @@ def move_volume(txn: Txn, command: MoveVolume) -> Done:
     source, target = live_host(txn, command.host_id), live_host(txn, command.target_id)
     names = set(_checked_group(txn, source, target, command.volumes).volumes)
     waiting = [each for each in source.volume_moves if each.is_open]
-    busy = [each.volumes for each in waiting] + [each.volumes for each in source.holds + target.holds]
-    if any(map(names.intersection, busy)):
-        message = "these volumes are being moved, or the rest of a move is being deleted: see `node volume moves`"
-        raise RefusedError("Conflict", message)
+    if txn.feature_level < 5:
+        _check_unclaimed_at_level_4(source, target, names)
     if any(each.uuid == command.uuid for host in txn.table(Host).values() for each in host.volume_moves):
         raise RefusedError("NotUnique", "a move has this uuid already: draw another", "uuid")
-    if name := min(names.intersection(source.outdated_volumes), default=None):
-        raise RefusedError("Conflict", f"{source.name} has only an outdated copy of {name}: see `node volume ls`")
+    check_unclaimed(source, names, "move", txn.table(VolumeTask).values())
+    check_unclaimed(target, names, "overwrite", txn.table(VolumeTask).values())
     if not command.overwrites and (name := min(names.intersection(target.outdated_volumes), default=None)):
         raise RefusedError("Conflict", f"{target.name} has an outdated copy of {name}: --overwrite replaces it")
     if max(len(waiting), len(target.holds)) >= MAX_MOVES:

@@ -10,8 +10,8 @@ import msgspec
 from node.commands import CreateVolumeTask
 from node.model import Container, Host, State, TaskVolume, VolumeTask
 from node.plan.leader.builder import Steps
-from node.state.resources.holds import is_held_volume, is_leaving_volume
 from node.state.resources.slot_volumes import slot_number
+from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
 from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
@@ -136,7 +136,7 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
     for each in () if state.cluster.is_paused else _scheduled(state, lambda row: row.host_id == host.id):
         if isinstance(schedule := each.schedule, str) or not each.volumes:
             continue
-        if any(is_held_volume(host, volume.name) or is_leaving_volume(host, volume.name) for volume in each.volumes):
+        if blocking_claim(host, (volume.name for volume in each.volumes), "backup"):
             continue  # It would be refused, and keep the others waiting.
         if _is_on_trial(state, each.row):
             continue

@@ -17,8 +17,8 @@ from node.model import Host, LaunchConfig, Service, SlotVolume, State
 from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters, shorten_name
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
-from node.state.resources.holds import is_held_volume
 from node.state.resources.slot_volumes import inherits_volume
+from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -90,7 +90,8 @@ class NoOldCopy(Filter):
     name: str
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"left with an outdated copy of {shorten_name(self.name)}" if is_held_volume(host, self.name) else None
+        claim = blocking_claim(host, [self.name], "container")
+        return None if claim is None else f"left with an outdated copy of {shorten_name(self.name)}"
 
 
 class VolumeHomes:

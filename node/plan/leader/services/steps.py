@@ -20,7 +20,7 @@ from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_job_waits, why_pinned
 from node.state.jobs import has_ended, is_finished_job
-from node.state.resources.holds import why_held
+from node.state.resources.volume_claims import why_held
 from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import is_past_drain_deadline
