@@ -17,9 +17,6 @@ from node.state.resources.volumes import local_folders
 from node.state.rules.affinity import is_global, pinned_host, pinned_to
 from node.state.units import launches_of
 
-ON_LABEL = "corral.on"
-"""The label that remembers the host given to `up --on`, so that a later `up` keeps the project there."""
-
 
 def with_settings(project: Project, documents: Iterable[Mapping[str, Value]]) -> Project:
     """Return the project with the top-level `x-corral` sections of its compose `documents` applied.

@@ -242,6 +242,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
+    lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]
     lines += [
         f"If {dead.names[0]} may only be cut off, turn it off first: until it reaches the cluster again, it serves "
         "its old data to clients that still reach it"

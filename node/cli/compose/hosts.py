@@ -20,10 +20,11 @@ from node.cli.names import REMOVED_STATES
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, own_member
 from node.compose.beside import SECRET_NAME, MountContext, RelativeMount, RelativeMountError, plan_relative_mounts
-from node.compose.pinning import ON_LABEL, find_host_dependencies, host_of, pin_project
+from node.compose.pinning import find_host_dependencies, host_of, pin_project
 from node.compose.project import Project
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.state.resources.volumes import is_folder, is_system_path, local_data, may_lose_data
+from node.state.rules.affinity import ON_LABEL
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 

@@ -15,6 +15,8 @@ With the suffix `_ne` on the key, the host must have none of the listed labels.
 """
 ON_HOST = f"{NAME_LABEL}="
 """Prefix of a rule entry that selects a host by its name."""
+ON_LABEL = "corral.on"
+"""The label that remembers the host given to `compose up --on`, so that a later `up` keeps the project there."""
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
 """The label that, with the value `true`, makes a service run one container on each eligible host."""

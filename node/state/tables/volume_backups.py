@@ -13,6 +13,7 @@ from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, Report
 from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
+from node.state.rescued_pins import repinned_launch, repinned_services
 from node.state.resources.slot_volumes import MAX_PATH
 from node.state.resources.volume_claims import check_unclaimed
 from node.state.resources.volumes import (
@@ -24,6 +25,7 @@ from node.state.resources.volumes import (
     shared_folders,
     trim_volumes,
 )
+from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.environments import live_environment
@@ -139,6 +141,13 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     if left and not command.lose_data:
         lost = ", ".join(describe_data(view, left)[:MAX_NAMED])
         raise RefusedError("Conflict", f"only {dead.name} has {lost}: to give that up, add loseData=true")
+    for service_id in sorted({each.service_id for each in command.volumes}) if txn.feature_level >= 5 else ():
+        service = txn.table(Service).get(service_id)
+        if service is None or service.removed is not None:
+            continue
+        if not allows_host(repinned_launch(service.launch, dead, host).labels, host.rule_labels):
+            advice = "choose another host, or label this one with `node host label`"
+            raise RefusedError("Conflict", f"the scheduling rules of {service.name} exclude {host.name}: {advice}")
 
 
 def _make_room(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
@@ -205,6 +214,8 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
         txn.put(replace(_with_volumes(txn, host, row.volumes), outdated_volumes=outdated))
         if dead is not None:
             remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
+            for service in list(repinned_services(txn, dead, host)) if txn.feature_level >= 5 else ():
+                txn.put(service)
     finished = None if state == "running" else txn.at
     txn.put(
         replace(row, started=row.started or txn.at, finished=finished, has_failed=state == "failed", message=message)

@@ -16,6 +16,7 @@ from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
 from node.plan.leader.builder import finish
 from node.state.resources.volumes import data_on_host
+from node.state.rules.affinity import HOST_LABEL, ON_HOST, ON_LABEL, pinned_to
 from node.state.rules.backups import read_schedule
 from node.state.secrets import keys_of
 from node.state.tables.volume_backups import MAX_OPEN
@@ -83,6 +84,35 @@ def test_a_host_that_comes_back_during_its_rescue_keeps_its_data_and_its_place()
     assert replica.state.volume_tasks[1].has_failed
     assert replica.state.hosts[1].removed is None
     assert not data_on_host(replica.state, 2)
+
+
+@pytest.mark.parametrize("pin", [{"labels": pinned_to("h1", {ON_LABEL: "h1"})}, {"requested_host_id": 1}])
+def test_a_rescue_takes_pinned_services_along_also_through_a_rollback(pin: dict[str, Any]) -> None:
+    state = settled(with_service(with_database().state, "web", launch=launch(**pin)))
+    replica = FakeReplica(settled(done(state, c.UpgradeService(id=2, launch=launch(command=("new",), **pin)))))
+    for command in (admit(3), c.MarkHostDown(id=1, why=""), rescue(host_id=3)):
+        replica.apply(command)
+    report(replica, "done")
+    for state in (settled(replica.state), settled(done(replica.state, c.RollBackUpgrade(id=2)))):
+        assert [row.host_id for row in state.containers.values() if row.removed is None] == [3, 3]
+        assert "h1" not in str(state.services[2].launch.labels)
+
+
+def test_a_rescue_is_refused_if_the_service_could_not_start_on_the_target() -> None:
+    replica = with_database(**{f"{HOST_LABEL}_ne": f"{ON_HOST}h2"})
+    replica.apply(c.MarkHostDown(id=1, why=""))
+    with pytest.raises(RefusedError, match="rules of db exclude h2"):
+        replica.apply(rescue())
+
+
+def test_a_service_that_is_created_during_a_restore_starts_where_the_data_arrives() -> None:
+    replica = with_database()
+    replica.apply(admit(3))
+    replica.apply(
+        task(operation="restore", host_id=3, volumes=(TaskVolume(title="new", name="new", snapshot="a" * 8),))
+    )
+    state = settled(with_service(replica.state, "next", launch=launch(data_volumes=("new:/data",))))
+    assert state.containers[2].host_id == 3
 
 
 def test_a_rescue_gives_up_no_data_unasked() -> None:
