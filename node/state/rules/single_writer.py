@@ -8,9 +8,11 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from node.model import RefusedError, Service, ServiceConfig
+from node.model import LaunchConfig, RefusedError, Service, ServiceConfig
+from node.state.jobs import has_ended
 from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
 from node.state.rules.affinity import is_global
+from node.state.txn import Txn
 from node.state.units import launches_of
 
 VOLUMES_LABEL = "corral.volumes"
@@ -69,3 +71,43 @@ def check_single_writer(service: Service, scale: int, shared: Collection[str], f
         launch, sidekicks = service.upgrade.previous, service.upgrade.previous_sidekicks
         if name := contested_volume(replace(service, scale=scale, launch=launch, sidekicks=sidekicks), shared):
             raise RefusedError("Conflict", f"{danger} {name} after a rollback: finish the upgrade, then scale", field)
+
+
+def check_upgraded_writers(before: Service, after: Service, shared: Collection[str]) -> None:
+    """Raise RefusedError if an upgrade would give several writers to a service that has not had them so far.
+
+    That happens if the upgrade adds a volume, or drops the label that gave each container its own data.
+    """
+    if not (before.had_several_writers or contested_volume(before, shared)) and (
+        name := contested_volume(after, shared)
+    ):
+        danger = f"{after.scale} containers of {after.name} would write to {name}, which corrupts a database"
+        raise RefusedError("InvalidOption", f"{danger}: scale it to 1 first, or {_ADVICE}", "launchConfig")
+
+
+def _program(launch: LaunchConfig) -> tuple[object, ...]:
+    return launch.image, launch.entry_point or (), launch.command or (), launch.environment
+
+
+def check_no_twin(txn: Txn, environment_id: int, launch: LaunchConfig) -> None:
+    """Raise RefusedError if a new container or service would run the same program on a volume as its only writer.
+
+    Such a twin is a second replica under another name: a clone of a database, or `compose run db` without a command.
+    Other programs may share the volume, as a web server does with its worker.
+    """
+    sources = sources_of(launch)
+    name = next((each for each in local_data(launch) if sources.get(each)), None)
+    if txn.feature_level < 5 or name is None or launch.labels.get(VOLUMES_LABEL) in (SHARED, PER_HOST):
+        return
+    homes = txn.allocations.volumes.get((environment_id, name), {})
+    if len(homes) != 1 or launch.requested_host_id not in (None, *homes):
+        return
+    rows, program = txn.allocations.rows_on_host[next(iter(homes))].values(), _program(launch)
+    servers = (
+        row for row in rows if row.desired == "running" and _program(row.launch) == program and not has_ended(row)
+    )
+    twins = [row for row in servers if row.launch.data_volumes == launch.data_volumes]
+    if len(twins) == 1 and twins[0].launch.labels.get(VOLUMES_LABEL) != SHARED:
+        danger = f"{twins[0].title} runs the same program on {name}, and a second server corrupts a database"
+        advice = f"use another volume or command, stop that one first, or add the label {VOLUMES_LABEL}={SHARED}"
+        raise RefusedError("InvalidOption", f"{danger}: {advice}", "dataVolumes")

@@ -51,7 +51,7 @@ from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import abandoned_data, check_successor
-from node.state.rules.single_writer import check_single_writer
+from node.state.rules.single_writer import check_single_writer, check_upgraded_writers
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import (
     ACTION_PHRASES,
@@ -119,6 +119,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         check_unit(row.name, command.launch, sidekicks)
         check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
+    _check_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))
     if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if may_upgrade(row) else None
@@ -190,6 +191,11 @@ def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> No
     if lost := abandoned_data(service, command.launch, command.sidekicks, sorted(paths)):
         message = f"{service.name} would start without its data in {lost}: keep that mount, or confirm this"
         raise RefusedError("InvalidOption", message, "abandonData")
+
+
+def _check_writers(txn: Txn, before: Service, after: Service) -> None:
+    if txn.feature_level >= 5:
+        check_upgraded_writers(before, after, shared_folders(txn.settings))
 
 
 def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
