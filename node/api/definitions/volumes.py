@@ -35,7 +35,7 @@ from node.api.derived.rows import (
     volumes_of_host,
     volumes_on,
 )
-from node.api.derived.volume_users import VolumeUser, copy_status, users_by_name, users_of
+from node.api.derived.volume_users import VolumeUser, copy_status, homes_by_name, users_by_name, users_of
 from node.commands import ForgetVolume
 from node.http.server.errors import ApiError
 from node.model import Container, Service, State
@@ -59,6 +59,7 @@ def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
     """Compute a host's volumes and their users, with pauses, and cache them in `index`."""
     yield from index.precompute(volumes_on, host_id)
     yield from index.precompute(users_by_name)
+    yield from index.precompute(homes_by_name)
 
 
 def _own(call: Call) -> VolumeLister:
@@ -68,6 +69,7 @@ def _own(call: Call) -> VolumeLister:
 def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None]:
     """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
     yield from call.index.precompute(users_by_name)
+    yield from call.index.precompute(homes_by_name)
     yield from (
         all_volumes(call.index, _own(call)) if host_id is None else volumes_of_host(call.index, host_id, _own(call))
     )
@@ -105,7 +107,7 @@ def _values(call: Call, row: Volume) -> Values:
     driver = None if is_path else launch_driver or "local"
     seen = _on_disk(call, row.host_id).get(row.engine_name or "")
     users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
-    copy = copy_status(call.state, row)
+    copy = copy_status(call.index, row)
     return {
         **values,
         "copy": copy,

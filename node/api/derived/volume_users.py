@@ -12,8 +12,8 @@ import msgspec
 
 from node.api.derived.index import Index
 from node.api.derived.rows import Volume
-from node.model import Container, LaunchConfig, Service, State
-from node.state.resources.volumes import sources_of
+from node.model import Container, LaunchConfig, Service
+from node.state.resources.volumes import local_volumes, sources_of
 from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
@@ -34,22 +34,41 @@ def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
     Services do not count as users of an outdated copy, which a move to another host has left behind.
     """
     named = index.found(users_by_name).get((volume.environment_id, volume.name or ""), ())
-    return chain(() if copy_status(index.state, volume) == "outdated" else named, map(VolumeUser, volume.holders))
+    return chain(() if copy_status(index, volume) == "outdated" else named, map(VolumeUser, volume.holders))
 
 
-def copy_status(state: State, volume: Volume) -> Literal["incomplete", "outdated"] | None:
+def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated"] | None:
     """Return whether `volume` is a by-product of moving a volume between hosts, and which.
 
     `incomplete` is the copy still being written on the target, `outdated` the copy left on the source, and None an
-    ordinary volume.
+    ordinary volume. A volume whose home is another host is outdated too, as on a host that rejoins after its rescue.
     """
-    host = state.hosts.get(volume.host_id)
+    host = index.state.hosts.get(volume.host_id)
     if host is None or volume.holders:
         return None
     sent = {each.uuid for each in host.volume_moves}
     if any(volume.engine_name in hold.volumes for hold in host.holds if hold.owner not in sent):
         return "incomplete"
-    return "outdated" if volume.engine_name in host.outdated_volumes else None
+    homes = index.found(homes_by_name).get((volume.environment_id, volume.engine_name or ""))
+    return "outdated" if volume.engine_name in host.outdated_volumes or (homes and host.id not in homes) else None
+
+
+def homes_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], set[int]]]:
+    """Map (environment id, name of a local volume) to the hosts on which a container has it or has left it.
+
+    The map is the generator's return value; it yields only so that other tasks can run.
+    """
+    found: dict[tuple[int, str], set[int]] = {}
+    for host in index.rows("hosts"):
+        for name, _ in host.volumes if host.removed is None else ():
+            found.setdefault((host.environment_id, name), set()).add(host.id)
+        yield
+    for place, row in enumerate(index.rows("containers"), 1):
+        for name in local_volumes(row.launch) if row.removed is None and row.host_id is not None else ():
+            found.setdefault((row.environment_id, name), set()).add(row.host_id)
+        if place % ROWS_PER_CHECKPOINT == 0 or row.launch.data_volumes:
+            yield
+    return found
 
 
 def users_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], list[VolumeUser]]]:

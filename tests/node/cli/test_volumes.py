@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.ports import EngineVolume
+from node.state.rules.affinity import HOST_LABEL, ON_HOST
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.plan.leader.placement.test_volume_homes import written
@@ -62,6 +63,18 @@ def test_unused_volume_is_named_and_removed_only_when_confirmed_by_its_whole_nam
     assert db("volume", "rm", "data", "--yes").code == 0
     assert (served.engine.named_volumes, served.replica.state.hosts[1].volumes, listed(db)) == ({}, (), {})
     assert "gave up the data in data" in db("history", "h1").out
+
+
+def test_copy_of_a_volume_that_is_at_home_elsewhere_is_outdated_and_goes_only_by_name(
+    db: Typed, served: Served
+) -> None:
+    assert (
+        db("service", "create", "shop/rescued", "db", "-l", f"{HOST_LABEL}={ON_HOST}h2", "-v", "rows:/data").code == 0
+    )
+    served.engine.named_volumes["rows"] = EngineVolume("rows", True, 2048)
+    stale = db("volume", "inspect", "h1:rows").json
+    assert (stale["copy"], stale["usedBy"], stale["isPrunable"]) == ("outdated", [], False)
+    assert [db("volume", "rm", f"{host}:rows", "--yes").code for host in ("h2", "h1")] == [1, 0]
 
 
 def test_prune_takes_only_what_corral_has_made(db: Typed, served: Served) -> None:
