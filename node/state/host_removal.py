@@ -116,3 +116,11 @@ def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") ->
         error.field = "loseData"  # Not in the check itself: replicas of all releases must store the same refusal.
         raise
     return RemoveHost(id=host.id, lose_data=lose_data, who=who)
+
+
+def lost_host_advice(state: State, host: Host, *, has_data: bool) -> str:
+    """Return what to do with a host that is down and may never return: rescue its data if possible, else remove it."""
+    repositories = state.backup_repositories.values() if has_data else ()
+    if any(each.environment_id == host.environment_id and each.removed is None for each in repositories):
+        return f"only if it is lost for good, `node volume rescue {host.name} --to HOST` restores its backups"
+    return f"only if it is lost for good, `node host rm {host.name}`{' says what goes with it' if has_data else ''}"

@@ -211,6 +211,11 @@ def anonymous_data(row: Container) -> Mapping[str, str]:
     return {} if may_lose_data(row.launch) else row.anonymous_volumes
 
 
+def has_local_data(row: Container) -> bool:
+    """Return whether a container has data on its host: in a volume, a folder or an anonymous volume."""
+    return bool(anonymous_data(row) or local_data(row.launch))
+
+
 def folder_keys(path: str, *, writes: bool) -> list[str]:
     """Return the keys under which a mount of the folder `path` is indexed.
 

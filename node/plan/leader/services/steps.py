@@ -19,9 +19,10 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_job_waits, why_pinned
+from node.state.host_removal import lost_host_advice
 from node.state.jobs import has_ended, is_finished_job
 from node.state.resources.volume_claims import why_held
-from node.state.resources.volumes import anonymous_data
+from node.state.resources.volumes import anonymous_data, has_local_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import container_health, is_still_initializing, service_health, unhealthy_reason
@@ -272,7 +273,8 @@ def explain_unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | N
             if why is None:
                 later = f"it starts elsewhere if the host stays away for {move_delay(plan.state)} s"
                 return f"{row.title} is on {host.name}, which is down: {later}"
-            remedy = f"bring it back; only if it is lost for good, `node host rm {host.name}` says what goes with it"
+            has_data = any(map(has_local_data, plan.allocations.unit_of(row)))
+            remedy = f"bring it back; {lost_host_advice(plan.state, host, has_data=has_data)}"
             return f"{row.title} is on {host.name}, which is down: {remedy}; {why}"
     return None
 

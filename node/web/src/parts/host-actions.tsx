@@ -35,6 +35,7 @@ const words = speak(
     deleteTitle: (name: string) => `Delete ${name}?`,
     deleteData: "Only this host has the following data. If you delete it, its services start elsewhere, empty:",
     deleteSafe: "To keep the data, keep the host, or bring it back if it is down.",
+    deleteRescue: "If it is lost for good, this command restores its backups on another host:",
     loseData: "Delete and lose the data",
     deleteEmpty: "It has no containers.",
     deleteServices: (n: number) =>
@@ -58,6 +59,7 @@ const words = speak(
     deleteTitle: (name: string) => `删除 ${name}？`,
     deleteData: "以下数据只存在于此主机上。删除主机后，相关服务将在其他主机上以空数据启动：",
     deleteSafe: "要保留数据，请保留此主机；如果它已宕机，请先将其恢复。",
+    deleteRescue: "如果它已永久丢失，可用此命令在另一台主机上恢复其备份：",
     loseData: "删除并丢弃数据",
     deleteEmpty: "它没有容器。",
     deleteServices: (n: number) => `${n} 个服务容器将被删除。需要新容器的服务会在其他主机上启动它们。`,
@@ -194,6 +196,11 @@ function DeleteHost({ host, onClose }: { host: Host; onClose: () => void }) {
             {(data.value?.count ?? 0) > lost.length && <li>…</li>}
           </ul>
           <p>{words.deleteSafe}</p>
+          {isAway(host) && (
+            <p>
+              {words.deleteRescue} <code>{`node volume rescue ${nameOf(host)} --to HOST`}</code>
+            </p>
+          )}
         </>
       )}
       {containers.length === 0 && <p>{words.deleteEmpty}</p>}

@@ -9,9 +9,11 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.cluster import problems_of_volume_backups
+from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.volumes.plan.backups import FIRST_MS, LATE_MS, RETRY_MS, next_backup, volumes_in
-from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, TaskVolume
+from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
 from node.plan.leader.builder import finish
@@ -113,6 +115,17 @@ def test_a_service_that_is_created_during_a_restore_starts_where_the_data_arrive
     )
     state = settled(with_service(replica.state, "next", launch=launch(data_volumes=("new:/data",))))
     assert state.containers[2].host_id == 3
+
+
+def test_problems_advise_a_rescue_exactly_for_a_lost_host_whose_data_may_have_backups() -> None:
+    def advised(state: State, host_id: int) -> set[str]:
+        view = LocalView(node=node_id(3), lost=frozenset({node_id(host_id)}))
+        problems = finish(find_problems(done(state, c.MarkHostDown(id=host_id, why="")), view, state.last_at))
+        return {command for each in problems for command in ("volume rescue", "host rm") if command in each.text}
+
+    state = with_database().state
+    assert advised(state, 1) == advised(settled(done(state, c.UpdateService(id=1, scale=0))), 1) == {"volume rescue"}
+    assert advised(state, 2) == advised(done(state, c.RemoveBackupRepository(id=1)), 1) == {"host rm"}
 
 
 def test_a_rescue_gives_up_no_data_unasked() -> None:

@@ -34,7 +34,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
     outages = {
         host.id: replace(outage, affects=abbreviate_names(census.stranded.get(host.id, ())))
         for host in state.hosts.values()
-        if (outage := hosts.outage_of(state, view, host, now))
+        if (outage := hosts.outage_of(state, view, host, now, has_data=host.id in census.down_with_data))
     }
     found = {each.key: each for each in chain(outages.values(), undated_problems(state, view, now))}
     for each in chain(

@@ -21,6 +21,7 @@ from node.model.hosts import HostAlarm
 from node.plan.engine_health import ENGINE_PROBLEM_TEXTS, FULL_DISK, is_engine_responsive
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.plan.tunnel_health import explain_tunnel
+from node.state.host_removal import lost_host_advice
 from protocol.ids import NodeId
 
 
@@ -37,10 +38,11 @@ def _problem(host: Host, kind: ProblemKind, severity: Severity, what: str, advic
     )
 
 
-def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | None:
+def outage_of(state: State, view: LocalView, host: Host, now: int, *, has_data: bool) -> Problem | None:
     """Return the problem that reports `host` or its Docker as down, or None if there is no such outage.
 
-    A removed host has no outage. Neither has a host whose turn it is to restart in an upgrade of Corral.
+    A removed host has no outage. Neither has a host whose turn it is to restart in an upgrade of Corral. `has_data`
+    says whether one of its containers has data there.
     """
     name, upgrade = host.name, state.cluster.upgrade
     if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
@@ -57,7 +59,7 @@ def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | 
             return _problem(host, "host-down", severity, what, "`node start` there starts it", since)
         advice = "see whether it runs and has a network"
         if not host.up:  # Otherwise only this node misses it, and may itself be the one that is cut off.
-            advice += f"; only if it is lost for good, `node host rm {name}`"
+            advice += f"; {lost_host_advice(state, host, has_data=has_data or bool(host.volumes))}"
         return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
     if is_engine_responsive(host):
         return None

@@ -21,6 +21,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
 from node.model import Container, Service, State
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
+from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
@@ -57,8 +58,18 @@ class ContainerCensus:
     """The summary of each service, by service id."""
     stranded: dict[int, set[str]] = field(default_factory=dict)
     """By id of an unresponsive host: the names of the services and stand-alone containers that should run there."""
+    down_with_data: set[int] = field(default_factory=set)
+    """The ids of the hosts that are down and have a container with data, even a stopped one."""
     stand_alone: list[Problem] = field(default_factory=list)
     """The problems of containers that belong to no service."""
+
+    def note_data(self, state: State, row: Container) -> None:
+        """Add the host of a container to `down_with_data` if that applies."""
+        host = state.hosts.get(row.host_id or 0)
+        if host is None or host.up or host.id in self.down_with_data:
+            return
+        if row.removed is None and has_local_data(row):
+            self.down_with_data.add(host.id)
 
 
 def _name_of(state: State, service: Service) -> str:
@@ -72,6 +83,7 @@ def take_census(state: State, view: LocalView, now: int) -> Generator[None, None
     for place, row in enumerate(state.containers.values(), 1):
         if place % ROWS_PER_STEP == 0:
             yield
+        census.note_data(state, row)
         if row.desired != "running" or row.removed is not None:
             continue
         condition, service = condition_of(state, row, silent), state.services.get(row.service_id or 0)
