@@ -3,6 +3,8 @@
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from msgspec.structs import replace
+
 from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
@@ -66,9 +68,16 @@ class MonitoringParts:
             probes,
         )
         """Publishes the problems that only this host can see to the cluster state."""
-        self.problems = ProblemList(consensus, now_ms, lambda: host.names.lost, self.reporter.view)
+        self.problems = ProblemList(
+            consensus,
+            now_ms,
+            lambda: host.names.lost,
+            lambda: replace(self.reporter.view(), is_fenced=base.fence.is_fenced),
+        )
         sending = (post.send, link, base.folder.path / "alerts.json", offload)
-        self.alerts = AlertDispatcher(consensus, self.problems.current, *sending, lambda: bool(base.removal_alarms()))
+        self.alerts = AlertDispatcher(
+            consensus, self.problems.current, *sending, lambda: base.fence.is_fenced or bool(base.removal_alarms())
+        )
         self.bundles = DebugBundles(self.cluster_doctor, self.problems.current, scrape, offload)
 
 

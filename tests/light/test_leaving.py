@@ -55,6 +55,8 @@ def test_host_that_was_removed_while_it_was_down_is_told_what_to_do(light: Light
     eventually(is_told, "it says that it was removed")
     eventually(lambda: (last.cluster() or {}).get("fenced"), "it is fenced")
     assert not first.cluster()["fenced"]
+    (problem,) = last.ask("GET", "/v1/problems").body["data"]
+    assert "`node leave --force`" in problem["advice"]
 
 
 def test_last_host_that_leaves_by_force_takes_its_folders_along(light: LightCluster) -> None:

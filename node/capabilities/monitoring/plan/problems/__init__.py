@@ -30,6 +30,8 @@ def undated_problems(state: State, view: LocalView, now: int) -> Iterator[Proble
 
 def find_problems(state: State, view: LocalView, now: int) -> Generator[None, None, list[Problem]]:
     """Return all problems, the worst first, each followed by those that it causes. Yields to let other tasks run."""
+    if view.is_fenced:
+        return [cluster.fenced_problem(view, now)]
     census = yield from services.take_census(state, view, now)
     outages = {
         host.id: replace(outage, affects=abbreviate_names(census.stranded.get(host.id, ())))

@@ -72,6 +72,15 @@ def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
     )
 
 
+def fenced_problem(view: LocalView, now: int) -> Problem:
+    """Return the only problem of a fenced host.  Its state is outdated, so any other advice would mislead."""
+    what = "THIS HOST IS FENCED: the cluster has replaced it, so its containers are stopped, and their data is kept"
+    advice = (
+        "to use it again, run `node leave --force`, which keeps its volumes, and join; other hosts show the cluster"
+    )
+    return _public_critical("host-fault", what, advice, min((each.since for each in view.alarms), default=now))
+
+
 def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     """Yield cluster-wide problems: no leader, a paused cluster, a stuck upgrade or CA rotation, an expiring CA."""
     cluster = state.cluster

@@ -81,6 +81,8 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
     members: Mapping[NodeId, MemberView] = {}
     stale_since: int | None = None
     """When this node lost contact with the leader; None while it has a leader."""
+    is_fenced: bool = False
+    """Whether this node knows that the cluster has replaced its host."""
     lost: frozenset[NodeId] = frozenset()
     """The nodes whose whole machine is unreachable, not only their daemon."""
     alarms: tuple[HostAlarm, ...] = ()
