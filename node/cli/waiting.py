@@ -7,7 +7,7 @@ A `row` is a resource's JSON object in the API.
 
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -159,6 +159,16 @@ def wait_for(
         if not all(each.is_done for each in statuses):
             raise _explain_timeout(session, timeout, goals, statuses, watches) from None
         _raise_crashes(session, goals, statuses, watches, clock(), is_over=True)
+
+
+def wait_for_services(session: ApiSession, services: Collection[str]) -> None:
+    """Wait, as `wait_for` does, until services run again after their data was moved or restored.
+
+    `services` holds ids or full names. Those that no longer exist, or that run on every host, are ignored.
+    """
+    rows = session.candidates("service") if services and session.settings.wait else ()
+    named = (each for each in rows if (each.id in services or each.names[0] in services) and not is_global(each.row))
+    wait_for(session, [Goal("service", each.names[0], each.id) for each in named])
 
 
 def poll_goal(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:

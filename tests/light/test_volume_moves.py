@@ -25,13 +25,13 @@ def test_volume_moves_after_a_yes_and_its_old_copy_stays_until_it_is_removed(lig
     says(node("volume", "move", "db", "h2"), 1, "--yes")
     says(node("volume", "move", "db", "--cancel"), 1, "not being moved")
     says(node("volume", "move", "db", "h2", "--yes"), 0)
-    eventually(lambda: runs_on("1h2") or None, "it runs on h2")
+    assert runs_on("1h2")
     says(node("volume", "move", "db", "h2", "--yes"), 0, "already")
     says(node("volume", "prune", "--yes"), 0)
     assert copies() == {"h1": "outdated", "h2": None}
 
     says(node("host", "drain", "h2", "--with-data", "--yes"), 1, "--overwrite")
     says(node("host", "drain", "h2", "--with-data", "--overwrite", "--yes"), 0)
-    eventually(lambda: runs_on("1h1") or None, "it runs on h1")
+    assert runs_on("1h1")
     eventually(lambda: node("volume", "rm", "h2:db", "--yes").code == 0 or None, "its last container is gone")
     assert copies() == {"h1": None}

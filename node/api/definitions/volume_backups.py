@@ -25,6 +25,8 @@ def _values(call: Call, row: VolumeTask) -> Values:
     host = call.state.hosts.get(row.host_id)
     is_orphan = row.finished is None and (host is None or host.removed is not None)
     has_failed, message = row.has_failed or is_orphan, "its host was removed" if is_orphan else row.message
+    if row.finished is None and host is not None and not host.up and not is_orphan:
+        message = f"it waits for {host.name}, which is down"
     state = "error" if has_failed else "active" if row.finished else "activating" if row.started else "requested"
     return {
         **common_values(

@@ -66,6 +66,7 @@ async def _plan(call: Call, row: Host, data: Input) -> list[Values]:
             taken += [target.id] * len(group.rows) if target else []
             found.append(
                 {"volumes": list(group.volumes), "containers": [each.title for each in group.rows], "why": why}
+                | {"serviceIds": [format_id("service", each) for each in group.service_ids]}
                 | {"toHostId": None if target is None else format_id("host", target.id)}
             )
     return found
@@ -110,8 +111,8 @@ MOVE_ACTIONS = (
 )
 """The actions of the source host that plan, start and cancel a move of its volumes to another host."""
 _MOVES = (
-    "groups of volumes that move together: `volumes`, the `containers` that stop, and `toHostId` or `why` they cannot "
-    "move"
+    "groups of volumes that move together: `volumes`, the `containers` that stop, their `serviceIds`, and `toHostId` "
+    "or `why` they cannot move"
 )
 VOLUME_MOVES = (
     Definition(

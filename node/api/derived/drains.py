@@ -7,6 +7,7 @@ from node.api.calls.ids import format_id
 from node.model import Container, Drain, Host, LeftPod, State
 from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
 from node.state.jobs import has_ended
+from node.state.rules.affinity import is_global
 from node.state.service_states import STEADY_STATES
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
@@ -45,6 +46,7 @@ def drain_values(
             )
             found.append(
                 {"id": format_id("container", first.id), "name": first.title, "progress": progress, "why": why}
+                | {"isGlobal": is_global(first.launch.labels)}
             )
     found += [{"id": f"pod:{pod.name}", "name": pod.name, "progress": pod.progress, "why": pod.why} for pod in pods]
     is_busy = any(each["progress"] in ("moving", "waiting") for each in found)

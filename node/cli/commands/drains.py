@@ -13,16 +13,19 @@ from node.cli.commands.volume_moves import (
     overwrite_option,
     plan_moves,
     run_moves,
+    services_of,
     show_plan,
 )
 from node.cli.completing import complete_names
 from node.cli.confirming import count
+from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import connection_options, wait_options
 from node.cli.output import clean, parse_span
 from node.cli.session import ApiSession, pass_session
+from node.cli.waiting import wait_for_services
 
 Json = dict[str, Any]
 
@@ -33,9 +36,12 @@ MAX_NAMED = 3
 def drain_of(row: Json) -> Json:
     """Return the drain status from `row`, the API's JSON for a host.
 
-    A host without a drain, for instance because it was reactivated meanwhile, counts as drained.
+    Raises CliError if the host has no drain, because it was activated meanwhile.
     """
-    return row.get("drain") or {"state": "drained", "containers": []}
+    if not row.get("drain"):
+        name = clean(row.get("name") or row["hostname"])
+        raise CliError(f"{name} is not drained", "another command has ended its drain", f"see `node history {name}`")
+    return dict(row["drain"])
 
 
 def _pending_containers(row: Json) -> list[Json]:
@@ -131,11 +137,13 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
 
     Each service starts a new container on another host before the old one stops.  What cannot move keeps running, and
     is named with the reason: containers with data on the host, those of global services, and stand-alone ones.
+    With --with-data the command fails if any are left but those of global services.
     """
     if not with_data and (how["dry_run"] or how["overwrite"]):
         raise click.UsageError("--dry-run and --overwrite need --with-data")
     found = session.find_all("host", hosts)
-    if with_data and not _move_data(session, found, **how):
+    moved = _move_data(session, found, **how) if with_data else []
+    if how["dry_run"]:
         return
     for each in found:
         session.act(
@@ -147,25 +155,37 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
         return
     for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
         _print_remaining(session, each.names[0], row, with_data=with_data)
+        if with_data:
+            _check_empty(each.names[0], row)
+            wait_for_services(session, services_of(moved))
         session.printer.one(row, f"drained {each.names[0]}")
 
 
-def _move_data(session: ApiSession, found: Sequence[NamedRow], *, overwrite: bool, dry_run: bool, yes: bool) -> bool:
-    """Move the volumes that containers have on a host; return whether its drain is to follow."""
+def _move_data(
+    session: ApiSession, found: Sequence[NamedRow], *, overwrite: bool, dry_run: bool, yes: bool
+) -> list[Json]:
+    """Move the volumes that containers have on a host, and return the plans of the moves that were made."""
     if len(found) > 1 or not session.settings.wait:
         raise click.UsageError("--with-data takes one host, and waits")
     planned = [each for each in plan_moves(session, found[0].id, {}) if each["containers"]]
     show_plan(session, planned)
     if dry_run:
         session.printer.rows(PLAN_COLUMNS, planned)
-        return False
+        return []
     possible = [each for each in planned if not each["why"]]
     confirm_moves(session, possible, overwrite=overwrite, yes=yes)
     if found[0].row["state"] == "active":
         session.act("host", found[0].id, "deactivate")
     for move in possible:
         run_moves(session, [move], overwrite=overwrite)
-    return True
+    return possible
+
+
+def _check_empty(name: str, row: Json) -> None:
+    """Raise CliError if a drained host still has containers other than those that every host has."""
+    if left := [each for each in drain_of(row)["containers"] if not each.get("isGlobal")]:
+        what = f"{clean(name)} is not empty: {count(len(left), 'container')} could not move"
+        raise CliError(what, "; ".join(map(_describe, left[:MAX_NAMED])), "remove the cause, and run this again")
 
 
 def _print_remaining(session: ApiSession, name: str, row: Json, *, with_data: bool) -> None:

@@ -17,6 +17,7 @@ from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, age_column, clean, message_of, render_moment
 from node.cli.session import ApiSession, pass_session
+from node.cli.waiting import wait_for_services
 
 Json = dict[str, Any]
 _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
@@ -194,6 +195,7 @@ def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | 
     body = {"operation": "restore", "hostId": target["hostId"], "volumes": [title], "snapshots": {title: chosen["id"]}}
     if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):
         _run_tasks(session, [body])
+        wait_for_services(session, target["users"])
 
 
 def _confirm_plan(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run: bool, yes: bool) -> bool:
@@ -237,6 +239,8 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
             )
         else:
             lost.append(f"{title} ({f'{target.names[0]} has its own' if title in taken else 'no backup'})")
+    if not chosen and not lost:
+        raise CliError(f"{clean(dead.names[0])} has no data", None, f"`node host rm {clean(dead.names[0])}` removes it")
     if not chosen or (lost and not lose_data):
         way = "add --lose-data to give that up" if chosen else "`node host rm --lose-data` gives its data up"
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
@@ -250,7 +254,9 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     body = {"operation": "restore", "hostId": target.id, "deadHostId": dead.id, "loseData": lose_data}
     body |= {"volumes": list(chosen), "snapshots": chosen}
     if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):
+        stranded = {row["serviceId"] for row in session.list("container") if row["hostId"] == dead.id}
         _run_tasks(session, [body])
+        wait_for_services(session, stranded)
 
 
 @click.command("tasks", cls=CliCommand, examples=("node volume tasks", "node volume tasks --filter state=error"))

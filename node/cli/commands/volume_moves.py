@@ -19,6 +19,7 @@ from node.cli.output import Column, clean, render_size
 from node.cli.progress import Transfer
 from node.cli.session import ApiSession, pass_session
 from node.cli.volume_names import find_movable_volume
+from node.cli.waiting import wait_for_services
 
 Json = dict[str, Any]
 STEPS = {
@@ -74,6 +75,11 @@ def plan_moves(session: ApiSession, host_id: str, request: Mapping[str, Any]) ->
             more |= {**under_way, "why": None, "overwrites": []}
         found.append({"id": move["volumes"][0], **move, **more})
     return found
+
+
+def services_of(moves: Sequence[Json]) -> set[str]:
+    """Return the ids of the services that go along with planned moves."""
+    return {each for move in moves for each in move.get("serviceIds") or ()}
 
 
 def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
@@ -207,7 +213,9 @@ def move(
     show_plan(session, planned)
     if not dry_run:
         confirm_moves(session, planned, overwrite=overwrite, yes=yes)
+        services = services_of(planned)
         planned = run_moves(session, planned, overwrite=overwrite)
+        wait_for_services(session, services)
         if not _is_in_progress(planned[0]):
             session.note("next: once the service works there, `node volume ls` shows the outdated copy to remove")
     session.printer.rows(_columns(session), planned)

@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.commands.drains import wait_for_drains
-from node.cli.errors import Interrupted, NotConverged
+from node.cli.commands.drains import drain_of, wait_for_drains
+from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import NamedRow
 from node.cli.session import ApiSession
 from tests.node.cli.conftest import Typed
@@ -35,6 +35,19 @@ def test_drained_host_names_what_still_runs_there_and_why(typed: Typed) -> None:
     assert typed("host", "activate", "h2").out == "activated h2\n"
     assert "drained" not in typed("host", "ls").out
     assert "1 container still runs on h3:" in typed("host", "drain", "h3").err
+
+
+def test_drain_with_data_fails_if_a_container_is_left_that_not_every_host_has(typed: Typed) -> None:
+    typed("service", "create", "shop/agent", "nginx", "--create-stack", "--label", "io.rancher.scheduler.global=true")
+    typed("container", "create", "box", "nginx", "--host", "h2")
+    left = typed("host", "drain", "h2", "--with-data", "--yes")
+    assert (left.code, left.out, "h2 is not empty: 1 container" in left.err) == (1, "", True)
+    assert typed("host", "drain", "h3", "--with-data", "--yes").out == "drained h3\n"
+
+
+def test_drain_that_another_command_has_ended_is_no_success() -> None:
+    with pytest.raises(CliError, match="h2 is not drained"):
+        drain_of({"name": "h2", "drain": None})
 
 
 def test_deadline_of_a_drain_stops_what_is_left(typed: Typed, served: Served) -> None:
