@@ -4,6 +4,7 @@ Its host creates it without starting it.  It is started once its input and outpu
 """
 
 import contextlib
+import math
 import secrets
 import sys
 import time
@@ -18,6 +19,7 @@ from node.cli.completing import complete_names
 from node.cli.ending import exit_on_signals
 from node.cli.errors import CliError, Interrupted
 from node.cli.finding import containers_of
+from node.cli.following import PollResult, follow
 from node.cli.inputs import check_name, launch_config, launch_options, read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import REMOVAL_STATES, NamedRow
@@ -28,7 +30,6 @@ from node.cli.session import ApiSession, pass_session
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 
-POLL_SECONDS = 0.1
 PROGRESS_DELAY = 2.0
 """Seconds to wait before printing why a container is not ready."""
 ONE_OFF_LABEL = "corral.one_off"
@@ -146,7 +147,7 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
             is_detached = True
             click.echo(name)
             return 0
-    except KeyboardInterrupt:
+    except (KeyboardInterrupt, Interrupted):
         raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
     finally:
         if not is_detached and (removes or not has_exited):
@@ -171,15 +172,20 @@ def _attach(session: ApiSession, made: Json) -> int:
 
 def _wait(session: ApiSession, made: Json, is_ready: Callable[[Json], object]) -> Json:
     """Return the container once it is ready; say what it waits for if that takes long."""
-    began, last_message = time.monotonic(), ""
-    while not is_ready(row := session.client.get(session.path("container", made["id"]))):
+    quiet_until = time.monotonic() + PROGRESS_DELAY
+
+    def poll() -> PollResult[Json]:
+        row = session.client.get(session.path("container", made["id"]))
+        if is_ready(row):
+            return PollResult(row, is_done=True)
         message = clean(message_of(row) or "")
         if row["state"] == "error" or row["state"] in REMOVAL_STATES:
             raise CliError(f"cannot run {made['name']}", message or f"it is {row['state']}")
-        if message != last_message and time.monotonic() - began > PROGRESS_DELAY:
-            session.note(f"{made['name']}: {(last_message := message)}")
-        time.sleep(POLL_SECONDS)
-    return row
+        lines = [f"{made['name']}: {message}"] if message and time.monotonic() > quiet_until else []
+        return PollResult(row, is_done=False, lines=lines)
+
+    subject = f"the start of {made['name']}"
+    return follow(session, poll, subject, "see `node container ls`", default_timeout=math.inf, must_finish=True)
 
 
 def _clean_up(session: ApiSession, made: Json, *, removes: bool) -> None:
