@@ -17,7 +17,8 @@ def defer_sigint_in_imports() -> None:
 
 
 def _import_uninterrupted(name: str, *args: Any, **named: Any) -> Any:
-    if name in sys.modules:
+    # `from package import module` may load something although the package is there.
+    if name in sys.modules and not hasattr(sys.modules[name], "__path__"):
         return _import(name, *args, **named)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
