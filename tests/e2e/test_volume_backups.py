@@ -1,15 +1,13 @@
 """A real database is backed up and restored with restic, and its keys are counted."""
 
 import shutil
-import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from scripts.demolib.cluster import Cluster, eventually
-from scripts.lablib import Lab
+from scripts.lablib import Lab, s3
 from scripts.lablib.suites import fetch_programs
 from tests.labs import own_lab
 
@@ -71,40 +69,11 @@ def test_a_database_gets_its_keys_back_and_the_newer_files_are_kept(ledger: Clus
     assert said.split()[-1] in volumes_on(ledger.lab, home)
 
 
-@pytest.fixture
-def weed(tmp_path: Path) -> str:
-    """The program of seaweedfs, which Debian lacks."""
-    if found := shutil.which("weed"):
-        return found
-    assert shutil.which("micromamba"), "install micromamba, which fetches seaweedfs from conda-forge"
-    words = ["micromamba", "create", "--yes", "--quiet", "-p", f"{tmp_path}/weed", "-c", "conda-forge", "seaweedfs"]
-    subprocess.run(words, check=True, timeout=280)
-    return f"{tmp_path}/weed/bin/weed"
-
-
-@contextmanager
-def s3_server(weed: str, lab: Lab, host: str) -> Iterator[str]:
-    """Yield the location of a bucket at seaweedfs, which takes only the key `id` with the secret `secret`."""
-    folder = lab.log_path(host).parent / "s3"
-    folder.mkdir()
-    (folder / "s3.json").write_text(
-        '{"identities": [{"name": "a", "credentials": [{"accessKey": "id", "secretKey": "secret"}],'
-        ' "actions": ["Admin", "Read", "Write", "List"]}]}'
-    )
-    options = [f"-dir={folder}", f"-ip={lab.address(host)}", f"-s3.config={folder}/s3.json", "-volume.port=8180"]
-    server = lab.spawn(host, [weed, "server", "-s3", "-master.volumeSizeLimitMB=16", "-volume.max=50", *options])
-    try:
-        eventually(lambda: "Start Seaweed S3" in server.output(), "the S3 server listens", timeout=90)
-        yield f"s3:http://{lab.address(host)}:8333/backups"
-    finally:
-        server.kill()
-        server.wait()
-
-
 @pytest.mark.tier(4)
-def test_restic_of_debian_13_names_a_wrong_key_and_creates_a_missing_bucket(weed: str) -> None:
+def test_restic_of_debian_13_names_a_wrong_key_and_creates_a_missing_bucket() -> None:
     """That release tries both again for 15 minutes, where earlier ones failed at once."""
-    with own_lab("restic", 1) as lab, s3_server(weed, lab, "h1") as location:
+    with own_lab("restic", 1) as lab:
+        location = s3.start_server(lab)
         path = f"{fetch_programs('trixie', ['restic'], print)}:{lab.environment('h1')['PATH']}"
         Cluster(lab).launch("h1", ["env", f"PATH={path}", "node", "start"])
         words = ["env", "AWS_ACCESS_KEY_ID=id", "node", "volume", "repository", "set", location]
@@ -115,9 +84,10 @@ def test_restic_of_debian_13_names_a_wrong_key_and_creates_a_missing_bucket(weed
 
 
 @pytest.mark.tier(4)
-def test_the_database_of_a_dead_host_starts_on_another_from_its_scheduled_backup(weed: str) -> None:
+def test_the_database_of_a_dead_host_starts_on_another_from_its_scheduled_backup() -> None:
     """Its data is in an anonymous volume, and the repository at a real S3 server."""
-    with own_lab("rescue", 3) as lab, s3_server(weed, lab, "h1") as location:
+    with own_lab("rescue", 3) as lab:
+        location = s3.start_server(lab)
         cluster = Cluster(lab)
         cluster.start("h1")
         token = cluster.node("h1", "token", "create", "-q").strip()
