@@ -8,11 +8,13 @@ import random
 import signal
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
 
+from scripts.chaoslib.app.run import ShopChaos
+from scripts.chaoslib.app.world import ShopWorld
 from scripts.chaoslib.lab_world import LabWorld
 from scripts.chaoslib.light_world import LightWorld
 from scripts.chaoslib.run import Chaos, Plan, World
@@ -29,6 +31,7 @@ _EPILOG = """\
 On lab hosts (root): kill -9, pauses, restarts, leadership transfers, restarts of Docker, power losses, cut
 cables, partitions, one-way cuts, packet loss, full disks.  With --light, on local daemons: kill -9, pauses,
 restarts, leadership transfers, full disks.
+With --app, an operator also deploys, scales, backs up, restores, moves, drains and rescues the example shop.
 The seed decides the faults and requests, but not their exact timing.
 If something is wrong, a folder keeps history.jsonl (one operation per line) and the log of each host.
 """
@@ -50,9 +53,10 @@ def main() -> int:
         only=frozenset(arguments.only or ()),
     )
     try:
+        if arguments.app:
+            return _run_shop(plan, arguments.hosts)
         with _world(arguments.hosts, is_light=arguments.light) as world:
-            if unknown := plan.only - (known := {fault.name for fault in world.faults()}):
-                _say(f"no such fault: {', '.join(unknown)}; there are {', '.join(sorted(known))}")
+            if not _knows_all(plan.only, {fault.name for fault in world.faults()}):
                 return 2
             return 0 if Chaos(world, plan, _say).run() else 1
     except (LabError, NotSoError, NotSoOnHostsError, OSError) as error:
@@ -61,6 +65,26 @@ def main() -> int:
     except KeyboardInterrupt:
         _say("interrupted; everything was removed")
         return 130
+
+
+def _knows_all(wanted: frozenset[str], known: Collection[str]) -> bool:
+    if unknown := wanted.difference(known):
+        _say(f"no such fault: {', '.join(unknown)}; there are {', '.join(sorted(known))}")
+    return not unknown
+
+
+def _run_shop(plan: Plan, hosts: int) -> int:
+    world = ShopWorld(Lab(f"{LAB}-app-{plan.seed}", say=_say), hosts)
+    chaos = ShopChaos(world, plan, _say)
+    if not _knows_all(plan.only, chaos.operations):
+        return 2
+    ground.prepare(_say)
+    ground.install({name: name for name in ("mmdebstrap", "restic", "rsync")}, _say)
+    try:
+        world.open()
+        return 0 if chaos.run() else 1
+    finally:
+        world.lab.down()
 
 
 @contextmanager
@@ -101,13 +125,18 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--clients", type=int, choices=range(1, 33), default=5, help="number of parallel clients (default: 5)"
     )
-    parser.add_argument("--light", action="store_true", help="local daemons with containers in memory, no lab hosts")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--app", action="store_true", help="a random operator runs the example shop with PostgreSQL")
+    kind.add_argument("--light", action="store_true", help="local daemons with containers in memory, no lab hosts")
     parser.add_argument(
         "--reads", choices=("auto", "linearizable", "local"), default="auto", help="kind of reads (default: auto)"
     )
     parser.add_argument("--only", action="append", metavar="FAULT", help="use only this fault; may be repeated")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="always save the history and the logs here")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.app and arguments.hosts < 3:
+        parser.error("--app needs at least 3 hosts")
+    return arguments
 
 
 def _within(least: float, most: float) -> Callable[[str], float]:

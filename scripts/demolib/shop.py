@@ -33,7 +33,7 @@ PRODUCTS = ("hat", "lasso", "saddle")
 REQUEST_TIMEOUT = 10.0
 ORDER_INTERVAL = 0.1
 # One statement sees both tables at the same instant.  It reads the rows themselves, so a damaged index hides none.
-_READ_TABLES = """SELECT json_build_array(
+READ_TABLES = """SELECT json_build_array(
     array(SELECT json_build_array(id, product, quantity) FROM orders),
     (SELECT json_object_agg(name, sold) FROM products))"""
 
@@ -148,12 +148,12 @@ class ShopClient:
             eventually(partial(self._takes_order, host), f"{host} acknowledges an order")
 
     @contextmanager
-    def ordering(self) -> Iterator[None]:
+    def ordering(self, interval: float = ORDER_INTERVAL) -> Iterator[None]:
         """Keep ordering while the block runs.  Each host has its own thread, so a silent host delays no other."""
         stop = threading.Event()
 
         def keep_ordering(host: str) -> None:
-            while not stop.wait(ORDER_INTERVAL):
+            while not stop.wait(interval):
                 self.order(host)
 
         with ThreadPoolExecutor(len(self._hosts)) as pool:
@@ -171,7 +171,7 @@ class ShopClient:
     def compare(self, host: str) -> dict[str, list[str]]:
         """Read the database through a host's API, and return the violations.  Orders may be under way meanwhile."""
         ended_before = list(self.attempts)
-        orders, sold = json.loads(run_sql(self._cluster, host, _READ_TABLES))
+        orders, sold = json.loads(run_sql(self._cluster, host, READ_TABLES))
         return find_violations(ended_before, [Order(*row) for row in orders], sold or {})
 
     def _takes_order(self, host: str) -> bool:

@@ -12,14 +12,15 @@ from scripts.lablib.layout import REPO
 pytestmark = pytest.mark.tier(4)
 
 SECONDS = 45
-BOUND = 480
+BOUND = 900
 
 
-def test_nothing_is_wrong_after_a_short_chaos_on_hosts(tmp_path: Path) -> None:
+@pytest.mark.parametrize("options", [[], ["--app"]], ids=["cluster", "shop"])
+def test_nothing_is_wrong_after_a_short_chaos_on_hosts(tmp_path: Path, options: list[str]) -> None:
     seed = random.SystemRandom().randrange(1_000_000)
     argv = [sys.executable, "-m", "scripts.chaoslib", "--minutes", str(SECONDS / 60), "--seed", str(seed)]
     process = subprocess.Popen(
-        [*argv, "--keep", str(tmp_path / "kept")],
+        [*argv, *options, "--keep", str(tmp_path / "kept")],
         cwd=REPO,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

@@ -1,0 +1,132 @@
+"""The faults that hit the shop, and how the operator replaces a lost host by following the advice of messages.
+
+One thread causes all faults, so at most one host is faulty at a time.
+"""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+
+from scripts.chaoslib.app.operations import Operator
+from scripts.chaoslib.app.rules import ReplacedHost
+from scripts.chaoslib.app.terminal import Terminal, advised_commands
+from scripts.chaoslib.app.world import VOLUMES, ShopWorld
+from scripts.demolib.cluster import eventually
+from scripts.lablib import s3
+
+FENCE_TIMEOUT = 45.0
+"""Seconds after its return within which a replaced host must have stopped its containers."""
+RETURN_TIMEOUT = 120.0
+
+
+@dataclass(slots=True, eq=False)
+class Outages:
+    """Causes faults, and ends them."""
+
+    world: ShopWorld
+    terminal: Terminal
+    operator: Operator
+
+    def operations(self) -> dict[str, tuple[float, Callable[[Random], None]]]:
+        """Return each fault by its name, with its relative frequency."""
+        passing = {name: (2.0, partial(self._passing_fault, name)) for name in self._host_faults()}
+        return {**passing, "silent backup server": (1.5, self._silence_backup_server), "rescue": (3, self._lose_host)}
+
+    def _host_faults(self) -> dict[str, Callable[[str], None]]:
+        lab = self.world.lab
+        return {
+            "cut": lab.cut,
+            "partition": self._partition,
+            "power loss": lab.kill,
+            "kill -9": self.world.cluster.kill,
+            "engine restart": lab.stop_engine,
+        }
+
+    def _partition(self, host: str) -> None:
+        """Cut a host off from the other hosts, but not from the shop's customers."""
+        for other in self.world.healthy:
+            self.world.lab.cut(host, other)
+
+    def _pick_host(self, rng: Random, database_share: float) -> str:
+        host, hits_database = rng.choice(self.world.hosts), rng.random() < database_share
+        return next((each.host for each in self.world.running("db") if hits_database), host)
+
+    @contextmanager
+    def _fault(self, name: str, host: str) -> Iterator[None]:
+        """Cause a fault, which the block must end, and then wait until the host is a working member again."""
+        with self.operator.activity("outage"):
+            self.world.faulty = host
+            self.terminal.note(f"FAULT: {name} on {host}")
+            self._host_faults()[name](host)
+            yield
+            eventually(lambda: self._is_back(host), f"{host} is back", timeout=RETURN_TIMEOUT)
+            self.world.faulty = None
+            self.terminal.note(f"{host} is back")
+
+    def _is_back(self, host: str) -> bool:
+        seen = self.world.cluster.cluster(host)
+        is_current = seen.get("leader") and not seen.get("staleSince") and len(seen["voters"]) >= 3
+        return bool(is_current) and self._agent_state(host) == "active"
+
+    def _agent_state(self, host: str) -> str | None:
+        return next((row["agentState"] for row in self.world.rows("hosts") if row["hostname"] == host), None)
+
+    def _repair(self, host: str) -> None:
+        self.terminal.note(f"repairing {host}")
+        self.world.repair(host)
+
+    def _passing_fault(self, name: str, rng: Random) -> None:
+        host = self._pick_host(rng, 0.4)
+        with self._fault(name, host):
+            self.operator.pause(rng.choice((1, 5, 15, 40)))
+            self._repair(host)
+
+    def _silence_backup_server(self, rng: Random) -> None:
+        self.terminal.note("FAULT: the backup server is silent")
+        with s3.silenced(self.world.lab):
+            self.operator.pause(rng.choice((10, 30, 80)))
+        self.terminal.note("the backup server is back")
+
+    def _lose_host(self, rng: Random) -> None:
+        lost = ReplacedHost(host := self._pick_host(rng, 1.0), time.monotonic())
+        with self._fault(rng.choice(("cut", "partition", "power loss")), host):
+            eventually(lambda: self._agent_state(host) != "active", f"{host} is seen to be down")
+            self._rescue(host, rng.choice(self.world.healthy))
+            is_replaced = self._agent_state(host) is None
+            self._repair(host)
+            if is_replaced:
+                lost.fenced_by = time.monotonic() + FENCE_TIMEOUT
+                self.operator.record.replaced.append(lost)
+                eventually(lambda: self._is_fenced(host), f"{host} stops its containers", timeout=FENCE_TIMEOUT)
+                lost.fenced_by = time.monotonic()
+                self._rejoin(host)
+
+    def _is_fenced(self, host: str) -> bool:
+        return bool(self.world.cluster.cluster(host).get("fenced")) and not self.world.running(None, [host])
+
+    def _rescue(self, host: str, target: str) -> None:
+        def advice() -> list[str] | None:
+            texts = (row["advice"] or "" for row in self.world.problems() if row["kind"] == "host-down")
+            return [line for text in texts for line in advised_commands(text) if host in line] or None
+
+        advised = eventually(advice, f"the problem list says what to do about {host}")[0]
+        result = self.operator.replace_data(f"volume rescue {host} --to {target} --yes")
+        if result.status == 0 and advised != f"volume rescue {host} --to HOST":
+            self.terminal.report(f"{host} had data with a backup, but the problem list advised `node {advised}`")
+
+    def _rejoin(self, host: str) -> None:
+        """Make a fenced host a member again, as it advises, and delete its stale copies of the data."""
+        advised = advised_commands(self.terminal.run("problems", host).output)
+        if advised != ["leave --force"]:
+            self.terminal.report(f"the problem list of the fenced host {host} advises {advised}")
+        if self.terminal.run("leave --force --yes", host).status != 0:
+            self.terminal.report(f"the fenced host {host} cannot leave")
+        stale = VOLUMES.keys() & self.world.lab.exec(host, ["docker", "volume", "ls", "-q"]).stdout.split()
+        self.world.join(host, self.world.healthy[0])
+        for volume in sorted(stale):
+            result = self.terminal.run(f"volume rm {host}:{volume} --yes")
+            if result.status != 0 and not self.operator.overlaps(result, ["move", "drain", "prune"]):
+                self.terminal.report(f"the stale copy {host}:{volume} cannot be removed")

@@ -1,0 +1,152 @@
+"""The example shop on lab hosts.  Facts about it are read from Docker and PostgreSQL, and not from Corral."""
+
+import json
+import shutil
+import time
+from collections.abc import Collection
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Literal
+
+from scripts.chaoslib.app.rules import Sample, Tables
+from scripts.demolib.api import ask
+from scripts.demolib.cluster import Cluster, Json, check_program, eventually
+from scripts.demolib.shop import READ_TABLES, Order
+from scripts.lablib import Lab, LabError, s3
+from scripts.lablib.applications import SHOP_IMAGES
+from scripts.lablib.layout import REPO
+
+EXAMPLE = REPO / "docs/examples/shop"
+DATA_VOLUME = "shop_data"
+VOLUMES = {DATA_VOLUME: "db", "shop_uploads": "uploads"}
+"""The shop's volumes, with the service that writes to each."""
+
+ReleaseKind = Literal["good", "crashing", "failing"]
+"""`crashing` exits at its start.  `failing` passes its health check, and answers each order with status 500."""
+_PATCHES: dict[ReleaseKind, tuple[str, str]] = {
+    "good": ("", ""),
+    "crashing": ("import asyncpg", "import missing_module"),
+    "failing": ("INSERT INTO orders", "INSERT INTO missing_table"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class RunningContainer:
+    """A container of the shop that Docker lists as running or paused."""
+
+    host: str
+    id: str
+    service: str
+    release: int
+    """The number of the release that its image was built from; 0 for the database."""
+
+
+class ShopWorld:
+    """A lab of its own with a cluster, an S3 server and the shop."""
+
+    def __init__(self, lab: Lab, count: int) -> None:
+        self.lab = lab
+        self.cluster = Cluster(lab)
+        self.hosts = tuple(f"h{number + 1}" for number in range(count))
+        self.project = lab.layout.folder / "shop"
+        """The project's folder, which all hosts see."""
+        self.releases: list[ReleaseKind] = []
+        """The kind of each release, from number 1 on."""
+        self.faulty: str | None = None
+        """The host that a fault has hit, until it is a working member again."""
+        self._sockets: dict[str, str] = {}
+
+    @property
+    def healthy(self) -> list[str]:
+        """The hosts without a fault."""
+        return [host for host in self.hosts if host != self.faulty]
+
+    def open(self) -> None:
+        """Start fresh hosts, create the cluster with its backup repository, and write the project's folder."""
+        self.lab.down()
+        self.lab.up(len(self.hosts))
+        founder, *others = self.hosts
+        check_program(self.lab, founder)
+        with ThreadPoolExecutor(1) as pool:
+            location = pool.submit(s3.start_server, self.lab)
+            for image in SHOP_IMAGES:
+                self.lab.load(image)
+            self.cluster.start(founder)
+            for host in others:
+                self.join(host, founder)
+        self.lab.exec(founder, ["node", "volume", "repository", "set", location.result()], env=s3.CREDENTIALS)
+        self._sockets = {host: str(self.lab.docker_socket(host)) for host in self.hosts}
+        shutil.copytree(EXAMPLE, self.project)
+        (self.project / "secrets").mkdir(exist_ok=True)
+        (self.project / "secrets/db_password").write_text("chaos\n")
+
+    def join(self, host: str, member: str) -> None:
+        """Join `host` to the cluster through `member`."""
+        self.cluster.join(host, member, self.cluster.node(member, "token", "create", "-q").strip())
+
+    def repair(self, host: str) -> None:
+        """Give a host its cable, power, Docker and daemon back."""
+        self.lab.heal(host)
+        self.lab.start(host)
+        self._sockets[host] = str(self.lab.docker_socket(host))
+        if not self.lab.daemons(host):
+            self.lab.detach(host, ["node", "start"], self.lab.log_path(host))
+
+    def write_release(self, kind: ReleaseKind) -> int:
+        """Put a new release into the project's folder, and return its number."""
+        self.releases.append(kind)
+        (self.project / "shop.py").write_text((EXAMPLE / "shop.py").read_text().replace(*_PATCHES[kind]))
+        label = f"LABEL release={len(self.releases)}\n"
+        (self.project / "Dockerfile").write_text((EXAMPLE / "Dockerfile").read_text() + label)
+        return len(self.releases)
+
+    def running(self, service: str | None = None, hosts: Collection[str] = ()) -> list[RunningContainer]:
+        """Return the containers of a service, or of the whole shop, on `hosts` or else on the healthy hosts."""
+        found = []
+        for host in hosts or self.healthy:
+            with suppress(OSError):  # The host or its Docker is off.
+                answer = ask(self._sockets[host], "GET", "/containers/json", timeout=5)
+                for row in answer.body if answer.status == 200 else ():
+                    stack, _, name = row["Labels"].get("io.rancher.stack_service.name", "").partition("/")
+                    if stack == "shop" and service in (None, name):
+                        found.append(RunningContainer(host, row["Id"], name, int(row["Labels"].get("release", 0))))
+        return found
+
+    def rows(self, kind: str) -> list[Json]:
+        """Return a collection of the API, as a healthy host has it."""
+        return eventually(lambda: self.cluster.rows(self.healthy[0], kind), f"the API lists {kind}")
+
+    def problems(self) -> list[Json]:
+        """Return the problem list without notices.  Raises OSError or LabError if the host does not answer."""
+        answer = self.cluster.api(self.healthy[0], "GET", "/v1/problems")
+        if answer.status != 200:
+            raise ConnectionError(f"the problem list answers with status {answer.status}")
+        return [row for row in answer.body["data"] if row["severity"] in ("critical", "warning")]
+
+    def sample(self) -> Sample:
+        """Look at the database servers on all hosts, and at the problem list."""
+        servers = frozenset((each.host, each.id) for each in self.running("db", self.hosts))
+        try:
+            return Sample(time.monotonic(), servers, bool(self.problems()))
+        except (OSError, LabError):
+            return Sample(time.monotonic(), servers, has_problems=True)
+
+    def read_database(self, host: str, container: str) -> Tables:
+        """Return the tables of the server in a container.  Raises LabError if `pg_amcheck` finds them damaged."""
+        inside = ["docker", "exec", "-e", "PGUSER=shop", container]
+        text = eventually(lambda: self.lab.exec(host, [*inside, "psql", "-Atc", READ_TABLES]), "PostgreSQL answers")
+        self.lab.exec(host, [*inside, "pg_amcheck", "--install-missing", "--heapallindexed"], timeout=120)
+        orders, sold = json.loads(text.stdout)
+        return Tables([Order(*row) for row in orders], sold)
+
+    def read_snapshot(self, snapshot: str) -> Tables:
+        """Restore a snapshot into a new volume, and return the tables that a new server finds there."""
+        host, name = self.healthy[0], f"check_{snapshot}"
+        self.cluster.node(host, "volume", "restore", name, "--snapshot", snapshot, "--host", host, "--yes")
+        options = ("--name", name, "--network", "none", "--volume", f"{name}:/var/lib/postgresql/data")
+        self.lab.exec(host, ["docker", "run", "--detach", *options, "postgres:17-alpine"])
+        try:
+            return self.read_database(host, name)
+        finally:
+            self.lab.exec(host, ["docker", "rm", "--force", name])
