@@ -145,10 +145,10 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     is_confined: bool = False
     """Whether a user with the role `restricted` wrote the launch config.
 
-    If so, the container gets no volume that may expose the host's files, unless the launch config declares that.
+    If so, the container gets no volume that may expose the host's files, unless it is in `launch.volume_options`.
     """
     host_volume: str = ""
-    """The last `ContainerStatus.host_volume` that its host reported."""
+    """The name of a volume that its host has found to expose the host's files; empty if none."""
     killed_start: int | None = None
     """The `started` time of a run that is to be killed at once.  Later runs get their stop timeout again."""
     healthy_run: Annotated[int, Since(5)] = 0

@@ -68,7 +68,7 @@ class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """The mount path in the container."""
     service_id: int
     number: int
-    """The slot; 0 for a global service, whose slots belong to no host."""
+    """The container's number in its service; 0 for a global service, whose next container on the host inherits it."""
     sidekick: str = ""
     left_at: int
 
@@ -124,9 +124,9 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     is_tunnel_down: bool = False
     """Whether it reports that its tunnel reaches no other host: node.plan.tunnel_health."""
     start: str = ""
-    """The id of the latest daemon start that the cluster granted, used to detect clones: node.plan.host.claims."""
+    """The id of the latest daemon run that the cluster accepted as this host; it reveals cloned data folders."""
     place: str = ""
-    """The fingerprint of the machine and data folder of that start."""
+    """The fingerprint of the machine and the data folder on which the daemon run `start` took place."""
     counted_token: int | None = None
     """The limited-use join token with which the host joined, if any."""
     readmitted: int | None = None

@@ -184,7 +184,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     builds: dict[str, ImageBuild] = {}
     """The exact build that each image name of the current version is pinned to, once a host has resolved it."""
     never_ran: bool = False
-    """Whether no container of that version has started yet; False if it is from an earlier release."""
+    """Whether no container of the current launch version has started yet; False in rows of older Corral releases."""
     launch_history: tuple[LaunchVersion, ...] = ()
     """Earlier launch versions, the most recently replaced last; node.state.launch_history limits their number."""
     skip_dependencies: tuple[str, ...] = ()
@@ -202,10 +202,10 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     is_confined: bool = False
     """Whether a user with the role `restricted` wrote one of the service's launch configs.
 
-    If so, the service gets no volume that may expose the host's files, unless the launch config declares that.
+    If so, the service gets no volume that may expose the host's files, unless it is in `launch.volume_options`.
     """
     host_volume: str = ""
-    """The last `ContainerStatus.host_volume` reported for any of its containers."""
+    """The name of a volume that a host has found to expose its files, by a driver or options; empty if none."""
     had_several_writers: Annotated[bool, Since(5)] = False
     """Whether the service's scale was ever changed while several of its containers wrote to one volume.
 

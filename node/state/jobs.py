@@ -65,9 +65,8 @@ def is_finished_job(row: Container) -> bool:
 def kind_of_stop(service: Service, unit: Collection[Container], row: Container) -> JobStop:
     """Classify the stop of `row`, a container of `unit`, for its field `job_stop`.
 
-    Return `by-hand` if a user interrupts an unfinished job, `after-end` if the container had already ended, and an
-    empty string otherwise or if the whole service is stopped. A stop counts as a user's unless the service is stopped
-    or an upgrade replaces the container, since Corral itself stops containers only in these cases.
+    The first match wins: empty if the whole service is stopped; `by-hand` if the unit has an unfinished job and no
+    upgrade is replacing `row`; `after-end` if `row` has already ended; otherwise empty.
     """
     if not STATE_TRAITS[service.state].runs:
         return ""

@@ -49,6 +49,9 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
     The result may then carry a warning that the registry has another image under this tag, or could not be asked. If
     the registry does not answer, this host's build is used.
 
+    Such a build may be copied from another host, unless the service has followed a registry so far. With `step.always`
+    the registry's image always wins.
+
     Raises EngineError; the codes `image-missing` and `outdated` mean that the image must be pulled first.
     """
     image, may_ask = step.image, step.asks and not is_local(step.image)
@@ -146,10 +149,11 @@ async def copy_build(image: str, build: ImageBuild, fetch: Fetch | None) -> None
 
 
 async def name_of(engine: Engine, image: str, build: ImageBuild, fetch: Fetch | None = None) -> str:
-    """Return the image name or id to pass to Docker so that a container runs exactly `build` of the tag `image`.
+    """Return the image name or id to pass to Docker so that a container runs `build` of the tag `image`.
 
     If the tag points to a different build on this host, the wanted build may first be copied from another host. If this
-    host lacks the image altogether, the caller must still pull the returned name. Raises EngineError.
+    host lacks the image altogether, the caller must still pull the returned name. If no host supplies `build`, and this
+    host has its own manual build under the tag, that one is used instead. Raises EngineError.
     """
     reference = build.reference(image)
     here = await engine.find_image(reference)

@@ -343,9 +343,14 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
 @click.option(
     "--version", "wanted", metavar="VERSION", help="Template version; default: the latest of the stack's major version."
 )
-@click.option("--finish", is_flag=True, help="Remove the old containers: of the upgrade under way, else of this one.")
+@click.option("--finish", is_flag=True, help="Remove the old containers. Alone, this finishes a pending upgrade.")
 @click.option("--rollback", is_flag=True, help="Only roll back to the old containers and answers.")
-@click.option("--trust-stack-variables", "trusts", is_flag=True, help="Keep the answers despite new host privileges.")
+@click.option(
+    "--trust-stack-variables",
+    "trusts",
+    is_flag=True,
+    help="Pass the saved answers, with their passwords, to a version that needs new host privileges.",
+)
 @_launch_options
 @pass_session
 def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool, rollback: bool, **given: Any) -> None:

@@ -113,7 +113,10 @@ def delay_move(txn: Txn, command: DelayMove) -> Done:
 
 @handles(MoveContainer)
 def move_container(txn: Txn, command: MoveContainer) -> Done:
-    """Request a container's move. The planner starts the replacement, or gives up if the target host is unsuitable."""
+    """Request that a container and its sidekicks move to `command.host_id`; None cancels a pending request.
+
+    The planner starts the replacement, or gives up if the target host is unsuitable.
+    """
     row = txn.table(Container).get(command.id)
     if row is None or row.removed is not None or row.desired == "removed" or row.host_id is None:
         raise RefusedError("Not Found", f"there is no container 1i{command.id} to move: see `node container ls`")
