@@ -79,6 +79,8 @@ def answer_query(
     `suffixes` is the client's search list, or None if the client may not query.  `stream` is true for TCP.
 
     `networks` is `zone.networks`, parsed: reverse (PTR) queries for addresses in them are never forwarded.
+
+    While no zone has arrived (serial 0), every well-formed query gets SERVFAIL, even from a client that may not query.
     """
     query = wire.parse_query(message)
     if isinstance(query, Rejected):

@@ -158,7 +158,7 @@ class ControlClient:
         return []
 
     async def stop(self) -> None:
-        """Tell the server to stop, and wait until it closes the connection."""
+        """Tell the server to stop, and wait up to STOP_TIMEOUT for it to close the connection."""
         _serial_of(await self._request(StopServer(), STATUS_TIMEOUT))
         with trio.move_on_after(STOP_TIMEOUT), suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
             await receive_exactly(self._stream, 1)
@@ -242,7 +242,7 @@ class ServerOptions:
 
 
 async def ensure_server(options: ServerOptions) -> ControlClient:
-    """Connect to the running server, or start one; a server of another release is replaced.
+    """Connect to the running server, or start one; a server that hangs or is of another release is replaced.
 
     The server leaves our process group and session, and its parent process ends: it keeps running when we stop or are
     killed.
@@ -264,7 +264,7 @@ async def ensure_server(options: ServerOptions) -> ControlClient:
 async def take_over(control: Path) -> list[socket.socket]:
     """Stop the running server, and return its listening sockets for a new server to use.
 
-    Queries queue up in the sockets meanwhile, so none is lost.
+    Queries queue up in the sockets meanwhile, so none is lost.  The list is empty if no server answers.
     """
     sockets = []
     with suppress(ControlError):

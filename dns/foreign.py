@@ -1,7 +1,7 @@
 """DNS forwarding: encodes queries for upstream resolvers, and validates and rewrites their responses.
 
-Pure.  A forwarded query has a new id and nothing else from the client.  A response is accepted only with that id and
-question (RFC 5452 9.1).  A response that is too long for the client is truncated after a record, with TC set.
+Pure.  A forwarded query has a new id and none of the client's EDNS options.  Its response must match it (RFC 5452 9.1).
+A response that is too long for the client is truncated after a record, with TC set.
 """
 
 from bisect import bisect_right
@@ -35,7 +35,10 @@ def encode_question(query: Query, ident: int, target: str | None = None) -> byte
 
 
 def is_answer_to(sent: bytes, received: bytes) -> bool:
-    """Say whether `received` answers the query `sent`: same id, same question, a response."""
+    """Say whether `received` answers the query `sent`: same id, same question, a response.
+
+    An error response with the same id may leave out the question.
+    """
     if len(received) < wire.HEADER_BYTES or received[:2] != sent[:2] or not received[2] & 0x80:
         return False
     end = _question_end(sent)
@@ -68,7 +71,10 @@ def is_truncated(message: bytes) -> bool:
 
 
 def rewrite_response(query: Query, received: bytes, limit: int) -> bytes:
-    """Return `received` as the reply to `query`, in at most `limit` bytes; raise MalformedError if it is invalid."""
+    """Return `received` as the reply to `query`, in at most `limit` bytes; raise MalformedError if it is invalid.
+
+    The reply is never authoritative, and NXDOMAIN for an AAAA query becomes NOERROR.
+    """
     if received[4:6] != b"\0\1":
         raise MalformedError("the answer does not repeat the question")
     end = wire.HEADER_BYTES + len(query.question)

@@ -55,7 +55,11 @@ log = logging.getLogger("corral.daemon")
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    """Run a daemon; exits 0 after a clean stop, 1 when it cannot run."""
+    """Run a daemon; exits 0 after a clean stop, 1 when it cannot run.
+
+    With --trial, it exits with PASSED once the host is healthy. If it stops for an upgrade, this process is replaced by
+    the trial of the new release.
+    """
     chosen = _parser().parse_args(arguments)
     _raise_file_limit()
     set_up(chosen.log_format, level=chosen.log_level.upper())
@@ -143,7 +147,8 @@ async def run_node(
 ) -> Upgrader:
     """Run a node until a signal, an upgrade, or until it leaves the cluster.
 
-    Returns its Upgrader, which shows whether the trial of a new release is to begin or has passed.
+    If the host has left, its data folder is wiped. Returns the node's Upgrader, which shows whether the trial of a new
+    release is to begin or has passed.
     """
     async with open_adapters(identity, folder, options) as adapters:
         node = Node(identity, folder, options, replace(adapters, slow_steps=lambda: watchdog.slow_steps))

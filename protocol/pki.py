@@ -128,7 +128,7 @@ def issue(
     """Issue a node's client and server certificate for the public key in `csr_der`.
 
     The rest of the CSR is ignored. The subject holds `node_id` (CN), `role` (OU) and `environment_id` (L). The serial
-    number is random unless given.
+    number is random unless given. The certificate expires no later than `ca`, whatever `valid_for` is.
     """
     if not _ROLE.match(role):
         raise ValueError(f"expected a role of lower-case letters, digits and hyphens, got {role[:40]!r}")

@@ -109,7 +109,7 @@ class NodeOperations:
             raise ApiError(refused.code, str(refused)) from None
 
     async def contact(self, addresses: Sequence[str]) -> None:
-        """Add these addresses to the gossip seeds, and try to join through them."""
+        """Save these addresses as gossip seeds, and begin to join through them, without waiting for the result."""
         try:
             await self.identity.save(seeds=seeds_with(self.identity.current, addresses))
         except ValueError as error:

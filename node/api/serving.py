@@ -95,7 +95,7 @@ def client_issuer(state: State) -> str | None:
 
 
 def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathRoute:
-    """Return the `/v1` route for the metadata server; it accepts only the API keys of containers.
+    """Return the `/v1` route for the metadata server; it accepts only containers' API keys and websocket tickets.
 
     Containers reach that server regardless of the firewall and `plain_http`, so nobody else may log in there.
     """

@@ -35,11 +35,14 @@ class Credentials:
     enforce: bool = False
     """X-ENFORCE-AUTHENTICATION: require credentials even if access control is off."""
     token: str | None = None
-    """The session token from the query or the cookie; ignored if there is an Authorization header."""
+    """The session token from the query or the cookie; ignored if there is an Authorization header or a certificate."""
     certificate: bytes | None = None
     """The TLS client certificate (node.auth.client_certificates); ignored if there is an Authorization header."""
     is_for_metrics: bool = False
-    """Whether the request reads metrics; only then are metrics-only keys and `Bearer ACCESS:SECRET` accepted."""
+    """Whether the request reads metrics; only then are metrics-only keys and `Bearer ACCESS:SECRET` accepted.
+
+    Such a request needs a stored API key: sessions, client certificates and the keys of containers do not count.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +61,7 @@ class Caller:
     project: str | None = None
     """The environment id that followed BEARER_USER in the user name, not yet validated."""
     role: MemberRole | None = None
-    """The member role of a restricted environment key; None if the key may do everything."""
+    """The member role that limits a caller of the kind `environment`; None if it has no limit, or is another kind."""
     container_id: int | None = None
     """The container whose API key was presented."""
 
@@ -85,7 +88,8 @@ def authenticate_caller(
 
     `keys` verify session tokens. `lasting` is the key from which the API keys of containers are derived.
 
-    Without valid credentials the result is ANONYMOUS or, if access control is off and not enforced, an administrator.
+    A request over the unix socket is always from an administrator, whatever it presents. For other requests without
+    valid credentials, the result is ANONYMOUS or, if access control is off and not enforced, an administrator.
     """
     if credentials.is_local:
         return Caller("admin", is_local=True)

@@ -30,7 +30,7 @@ class Session(msgspec.Struct, frozen=True):
     sessions: int
     """The sum of the account's and the cluster's session counters when the token was issued.
 
-    The token is revoked when that sum changes.
+    The token is revoked when that sum changes, unless it is the account's `spared_session`.
     """
     session_id: str
     ends: int
@@ -103,7 +103,11 @@ def cluster_session_counter(state: State) -> int:
 
 
 def account_of(session: Session, state: State) -> Account | None:
-    """Return the session's account; None after a logout, a change of the password, or the removal of the account."""
+    """Return the session's account; None if the session is revoked, or the account is not active.
+
+    A logout revokes a session, and so does a change of the session counters, as after a new password. Expiry is not
+    checked here.
+    """
     account = find_account(state, session.account_id)
     if account is None or account.state != "active":
         return None

@@ -1,7 +1,7 @@
 """Tickets: short-lived tokens that authorize one websocket or download, on any node of the cluster.
 
-A client requests a ticket from the API; sockets accept nothing else.  A ticket is a JWT in the
-query, signed with HS256 and the cluster's signing key; the client can read its claims.  Pure.
+A client requests a ticket from the API; a socket that takes tickets accepts no other credentials. A ticket is a JWT in
+the query, signed with HS256 and the cluster's signing key; the client can read its claims. Pure.
 """
 
 from collections.abc import Mapping

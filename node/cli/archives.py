@@ -18,8 +18,8 @@ from node.cli.output import clean
 def unpack(source: IO[bytes], top: Path, *, needs_folder: bool = False) -> None:
     """Unpack the tar stream `source`, which holds one file or folder, to the path `top`.
 
-    The archive's top-level name is replaced by `top`. With `needs_folder`, an archive of a single file is refused.
-    Raises CliError for that, and for unsafe entries.
+    The archive's top-level name is replaced by `top`. Existing files are overwritten. With `needs_folder`, an archive
+    of a single file is refused. Raises CliError for that, and for unsafe entries.
     """
     top = top.parent.resolve() / top.name
     with tarfile.open(fileobj=source, mode="r|") as archive:

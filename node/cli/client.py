@@ -74,6 +74,8 @@ class ApiFailure(CliError):
 def tls_context(target: Target) -> ssl.SSLContext:
     """Return the SSL context that verifies a server's certificate.
 
+    If `target.authority` is a digest, the CA certificate is first fetched from the node.
+
     Without TLS (http and the unix socket) it is an empty context, because reading the system's
     authorities takes 20 ms or more.
     """

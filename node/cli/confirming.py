@@ -46,7 +46,8 @@ def confirm(
     and the text from `detail`. `note` is printed before the final question.
 
     `texts` are the names as the user typed them. With `only_short`, the prompt appears only if one is abbreviated.
-    Without a terminal, an abbreviated name raises CliError. `yes` skips all of this.
+    Without a terminal nothing is asked: full names count as confirmed, and an abbreviated name raises CliError. `yes`
+    skips all of this.
     """
     short = [text for text in texts if not any(each.is_full(text) for each in found)]
     if yes or (only_short and not short):

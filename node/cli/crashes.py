@@ -24,7 +24,8 @@ START_ONCE = "io.rancher.container.start_once"
 CRASH_TIMEOUT = 4.0
 """Grace period in seconds after a container's first exit. If the container is down after it, it counts as crashed.
 
-During the grace period the container may be retrying while a dependency starts.
+During the grace period the container may be retrying while a dependency starts. A container that has failed and is in
+the state `stopped` gets no grace period.
 """
 START_TIMEOUT = 30.0
 """Grace period in seconds for a container that is starting again after what may have been a deliberate stop.

@@ -61,7 +61,7 @@ class CliError(click.ClickException):
         return tuple(found)
 
     def show(self, file: IO[Any] | None = None) -> None:
-        """Print to standard error."""
+        """Print the message to `file`, by default standard error."""
         for line in self.lines():
             say(line, file)
 

@@ -118,6 +118,7 @@ def matches(row: Json, filters: Iterable[tuple[str, str | None]], columns: Seque
     """Return whether `row` satisfies all `filters`, as returned by `parse_filters`.
 
     A value may equal the row's field or the text in the column of that name. If neither exists, the row does not match.
+    For a state column only the displayed text counts. In a list or a comma-separated text, one equal item is enough.
     """
     return all(_matches(row, key, value, find_column(columns, key)) for key, value in filters)
 
@@ -142,7 +143,10 @@ def _texts(value: object) -> list[str]:
 
 
 def check_filters(filters: Iterable[tuple[str, str | None]], rows: Sequence[Json], columns: Sequence[Column]) -> None:
-    """Raise CliError for a filter whose key is neither a column nor a field of any row."""
+    """Raise CliError for a filter whose key is neither a column nor a field of any row.
+
+    If `rows` is empty, every key is accepted.
+    """
     for key, _ in filters:
         head = key.partition(".")[0]
         if rows and find_column(columns, key) is None and not any(head in row or key in row for row in rows):

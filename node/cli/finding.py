@@ -33,7 +33,8 @@ class Selection:
 def find_named(session: ApiSession, texts: Iterable[str]) -> Selection:
     """Resolve each of `texts` (a name, an id or a prefix of either) to a container or a service.
 
-    Raises NameNotFound or AmbiguousName.
+    An exact name or id wins over a prefix; among equally good matches, a container wins over a service. Raises
+    NameNotFound or AmbiguousName.
     """
     rows = candidates_of(session.list("container"))
     containers: dict[str, NamedRow] = {}

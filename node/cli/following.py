@@ -56,7 +56,7 @@ def follow(
     """Call `poll` until it reports that a change is done, and return the last result's `value`.
 
     With --no-wait, returns after the first poll, unless `must_finish` is set. `default_timeout` is the limit in seconds
-    if --wait-timeout is not given.
+    if --wait-timeout is not given. The limit counts from the last change of the result's `milestone`.
 
     Raises NotConverged after the timeout, ContactLost if the node becomes unreachable, and Interrupted at Ctrl-C.
     `subject` names the change for their messages, as in "the drain of h2", and `advice` says how to watch or undo it.

@@ -145,7 +145,8 @@ def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
     """Split the parsed options of `host_options` into the daemon's settings and the host's.
 
     For a systemd service, daemon options that were not given are taken from the installed unit. Raises CliError if that
-    unit belongs to another data folder, or if this process is in a Docker container that cannot run a node.
+    unit belongs to another data folder, or if this process is in a Docker container that cannot run a node. In a
+    container the options also pass through `contained.prepare_flags`, which links the host's programs into it.
     """
     daemon_settings = _settings(flags)
     if daemon_settings.detach and IS_IMAGE:
@@ -360,7 +361,7 @@ def engine_version_fetcher(daemon_settings: DaemonSettings) -> "Callable[[], Awa
 
 
 def print_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
-    """Print one line for each preflight finding."""
+    """Print one line for each preflight finding, to `file` or by default to standard error."""
     from node.membership.preflight import render_findings
 
     for line in render_findings(findings):

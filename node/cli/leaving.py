@@ -21,8 +21,8 @@ from node.store.identity import Identity
 def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
     """Take this host out of its cluster while its daemon is stopped, after a confirmation that `yes` skips.
 
-    Removes the containers, the overlay network, the DNS server and the daemon's data; volumes stay. `engine` is
-    "docker" or "memory" (simulated). Raises CliError if something cannot be removed.
+    Removes Kubernetes or Swarm, the containers, the overlay network, the DNS server and the daemon's data; volumes
+    stay. `engine` is "docker" or "memory" (simulated). Raises CliError if something cannot be removed.
     """
     settings = DaemonSettings(folders, engine, bind=None, dns_listen=(), log_format="text", log_level="info")
     if IS_IMAGE:

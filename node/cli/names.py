@@ -70,7 +70,7 @@ class AmbiguousName(CliError):
 
 
 def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") -> NamedRow:
-    """Return the candidate that matches `text`: by exact id or name, else by a unique prefix.
+    """Return the candidate that matches `text`: by exact id, else by exact name, else by a unique prefix.
 
     A row that is being removed loses to another of the same name. Raises NameNotFound or AmbiguousName.
 

@@ -46,7 +46,10 @@ def read_listener(text: str) -> Json:
 
 
 def read_rule(text: str, find_service: Callable[[str], str]) -> Json:
-    """Parse `LISTENER=TARGET` into the API's portRule. `find_service` returns the id for a service's name."""
+    """Parse `LISTENER=TARGET` into the API's portRule. `find_service` returns the id for a service's name.
+
+    The target port defaults to 80 for HTTP and HTTPS, and to the listener's port otherwise.
+    """
     listener, _, target = text.partition("=")
     match = _TARGET.fullmatch(target)
     if match is None:

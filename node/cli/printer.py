@@ -59,7 +59,10 @@ class Printer:
         click.echo(render_table(columns, rows, colour=self.colour, width=self.width), color=True)
 
     def one(self, row: Json, text: str | None = None) -> None:
-        """Print one resource in the requested format; by default as `text`, or as JSON if there is no text."""
+        """Print one resource in the requested format; by default as `text`, or as JSON if there is no text.
+
+        The order of precedence is `template`, `yaml`, `json`, `quiet`. Without `text`, `quiet` has no effect.
+        """
         if self.template is not None:
             self._fill(self.template, row, text)
         elif self.yaml:

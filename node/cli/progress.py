@@ -101,7 +101,10 @@ class NoDisplay:
 
 
 def display_for(session: ApiSession) -> Display:
-    """Return the requested display; by default in place on a terminal and plain lines elsewhere."""
+    """Return the requested display; by default in place on a terminal and plain lines elsewhere.
+
+    Nothing is shown with --quiet. JSON output also hides the progress, unless plain lines were requested.
+    """
     chosen = session.settings
     if chosen.progress == "none" or chosen.quiet or (chosen.json and chosen.progress == "auto"):
         return NoDisplay()

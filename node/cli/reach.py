@@ -98,7 +98,9 @@ def pick_target(settings: Settings, variables: Mapping[str, str], saved: SavedCo
     """Return the endpoint and credentials to use, from the first source that names an endpoint.
 
     The sources are the command-line `settings`, the environment `variables`, the chosen context in `saved`, and this
-    host's socket. Raises CliError if options contradict each other or only half of an API key is set.
+    host's socket. A context named with --context takes precedence over a URL in `variables`. An API key in `settings`
+    or `variables` replaces the context's credentials. Raises CliError if options contradict each other or only half of
+    an API key is set.
     """
     target = _pick(settings, variables, saved)
     if settings.authority is not None and not target.base.startswith("https:"):

@@ -167,7 +167,7 @@ class ApiSession:
 
     @property
     def environments(self) -> Sequence[Json]:
-        """Return all environments that the caller may see."""
+        """The environments that the caller may see, except removed ones. Each access fetches them from the API."""
         return [row for row in self.client.list("/v1/projects", all="true") if row.get("state") not in REMOVED_STATES]
 
     @cached_property

@@ -34,14 +34,14 @@ class Settings:
     json: bool = False
     yaml: bool = False
     quiet: bool = False
-    """Whether to print only ids."""
+    """Whether to print only ids, and no progress."""
     template: str | None = None
     """The --format template, such as `{{.name}}`."""
     filters: tuple[str, ...] = ()
     """The `KEY=VALUE` arguments of --filter."""
     no_trunc: bool = False
     wide: bool = False
-    """Whether tables show all columns (`-o wide`)."""
+    """Whether tables show all columns and truncate no cell (`-o wide`)."""
     wait: bool = True
     """Whether to wait until a change is complete, rather than only accepted."""
     wait_timeout: float | None = None

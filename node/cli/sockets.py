@@ -80,7 +80,7 @@ class ClientSocket:
             raise SocketEnded(1006, str(error)) from None
 
     def receive(self, timeout: float | None = None) -> str | bytes:
-        """Return the next message; a timeout of 0 does not block.
+        """Return the next message; a timeout of 0 does not block, and None waits without limit.
 
         Raises TimeoutError if none arrives in time, and SocketEnded if the connection is closed.
         """

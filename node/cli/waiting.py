@@ -51,9 +51,12 @@ class Goal:
     is_new: bool = False
     """Whether the resource has never been started before."""
     may_exit: bool = False
-    """Whether the resource's containers may exit without failing the wait."""
+    """Whether the resource's containers may exit without failing the wait; health checks are then not awaited."""
     auto_rollback: bool = False
-    """Whether a failed upgrade rolls back automatically; crashes during the upgrade then do not abort the wait."""
+    """Whether a failed upgrade rolls back automatically; crashes during the upgrade then do not abort the wait.
+
+    The wait then also ends once the service is stable, whether or not it is healthy.
+    """
     may_be_unhealthy: bool = False
     """Whether a service's containers only need to run, without passing their health checks.
 
@@ -119,7 +122,8 @@ def wait_for(
 ) -> None:
     """Wait until every goal is reached and the started containers keep running.
 
-    Raises NotConverged after the timeout, and CliError if a goal has failed or a container keeps crashing.
+    Raises NotConverged if a goal is not reached by the timeout, and CliError if a goal has failed or a container keeps
+    crashing.
 
     Returns at once with --no-wait. `default_timeout` is the limit in seconds if --wait-timeout is not given.
     """

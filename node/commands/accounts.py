@@ -37,7 +37,10 @@ class UpdateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class SetAccountState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Activate, deactivate, remove or purge an account. Every state except `active` ends its sessions."""
+    """Activate, deactivate, remove or purge an account. Every state except `active` ends its sessions.
+
+    Removal also removes its passwords, API keys, memberships and second factor.
+    """
 
     SUBMITTED_BY = "user"
 
@@ -98,7 +101,7 @@ class EnableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     access_mode: str = "unrestricted"
     """The value of the setting `api.auth.local.access.mode`, which the API reports as `accessMode`."""
     is_trial: bool = False
-    """Whether to only create the login, so that the administrator can try it before access control is turned on."""
+    """Whether to do everything except turn access control on, so that the administrator can try the login first."""
 
 
 class DisableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -95,7 +95,7 @@ class PlaceContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Start, stop or remove a container; used by planners and clients."""
+    """Start, stop or remove a container together with its sidekicks or its primary; used by planners and clients."""
 
     SUBMITTED_BY = "user"
 

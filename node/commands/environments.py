@@ -79,7 +79,7 @@ class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class RemoveEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Remove an environment; refused for the default one and while it has hosts."""
+    """Remove an environment with everything in it; refused for the default one and while it has hosts or machines."""
 
     SUBMITTED_BY = "user"
 

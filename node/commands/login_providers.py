@@ -74,7 +74,7 @@ class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class EndAllSessions(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Revoke all sessions of an account that has no password."""
+    """Revoke all sessions of an account, whether or not it has a password."""
 
     SUBMITTED_BY = "user"
 

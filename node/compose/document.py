@@ -193,7 +193,7 @@ class Value:
         return [self] if self.content and self.text() else []
 
     def entries(self) -> "dict[str, Value]":
-        """Return the entries of a mapping."""
+        """Return the entries of a mapping; null gives an empty dict."""
         if self.content is not None and not isinstance(self.content, dict):
             raise self.expected("a mapping")
         return self.content or {}

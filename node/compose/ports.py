@@ -19,7 +19,10 @@ _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?\Z")
 
 
 def read_ports(value: Value, suffix: str = "/tcp") -> tuple[str, ...]:
-    """Parse `ports`, expanding ranges into single ports. `suffix` is appended to those without a protocol."""
+    """Parse `ports`, expanding ranges into single ports. `suffix` is appended to those without a protocol.
+
+    If a range of host ports is given for one container port, only its first port is published, with a warning.
+    """
     found: list[str] = []
     for each in value.items():
         with each.optional():

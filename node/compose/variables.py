@@ -108,8 +108,9 @@ def parse_env_file(
 ) -> dict[str, str]:
     """Return the variables of an env file.  Raises VariableError, whose text never quotes a value.
 
-    Values may use earlier lines and `outer`; a name without `=` takes its value from `outer`.  With `is_raw`, quotes
-    and dollar signs have no meaning, as for `docker run --env-file`.
+    Values may use variables from earlier lines and from `outer`, which takes precedence. A name without `=` takes its
+    value from `outer`, and is ignored if it has none there. With `is_raw`, quotes and dollar signs have no meaning, as
+    for `docker run --env-file`.
     """
     found: dict[str, str] = {}
     known = layered(outer, found)

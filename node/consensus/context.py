@@ -30,7 +30,10 @@ class ConsensusContext:
     members: Callable[[], Mapping[NodeId, MemberView]]
     """Returns the cluster's nodes with their liveness, as gossip sees them."""
     call: Call
-    """Queues a function to run in the driver's task, where it may mutate the core."""
+    """Queues a function to run in the driver's task, where it may mutate the core.
+
+    While this node is read-only, the function is dropped and never runs.
+    """
     retry_interval: float
     """Seconds between two attempts to reach a leader."""
     raft: Raft | None = None

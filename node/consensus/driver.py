@@ -223,7 +223,10 @@ class Consensus(LocalReplica):
         return self._disk.reason is None and not self.crash_loop.is_blocking()
 
     def deliver(self, sender: NodeId, payload: bytes) -> None:
-        """Queue a Raft message from the peer link."""
+        """Queue a Raft message from the peer link.
+
+        The message is dropped if this node is read-only, the sender has recently broken the core, or the queue is full.
+        """
         is_accepted = self._takes_part and not self._core.ignores(sender, trio.current_time())
         if is_accepted and not self._handle_idle_reply(sender, payload) and self._inbox.put(sender, payload):
             self._wake.set()
@@ -464,8 +467,11 @@ class Consensus(LocalReplica):
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
         """Submit `command` to the leader, and wait until this node has applied it.
 
-        Raises RefusedError if it is refused, and Unavailable if no leader accepts it within `timeout` seconds. After
-        OutcomeUnknown it may still take effect.
+        Raises RefusedError if it is refused, Unavailable if this node takes no changes now, and OutcomeUnknown if it is
+        not confirmed within `timeout` seconds; it may then still take effect.
+
+        A host's report loses the fields that are above the cluster's feature level. After a RemoveHost, this also waits
+        briefly for that host to lose its vote.
         """
         if (
             isinstance(command, Command)

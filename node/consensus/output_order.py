@@ -40,7 +40,10 @@ def split_sends(output: Output, *, is_leader: bool) -> tuple[Sequence[Envelope],
 
 
 def durable_before(output: Output) -> Sequence[Entry]:
-    """Return the committed entries that were on the disk before this output."""
+    """Return the committed entries that were on the disk before this output.
+
+    They may be applied during its write. The result is empty if the output appends nothing or installs a snapshot.
+    """
     if output.install is not None or not output.append:
         return ()
     first = output.append[0].index

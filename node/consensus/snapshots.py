@@ -137,7 +137,10 @@ class Snapshots:
         return state
 
     async def restore(self) -> tuple[Index, State] | None:
-        """Return the state in the snapshot on the disk; NewerStateError if this release cannot read it."""
+        """Return the state in the snapshot on the disk with its index, or None if there is no snapshot.
+
+        Raises NewerStateError if this release cannot read it.
+        """
         snapshot = await self.storage.load_snapshot()
         if snapshot is None:
             return None
@@ -187,7 +190,11 @@ class Snapshots:
             self._is_begun = False
 
     async def make(self) -> bool:
-        """Make a snapshot of the present state; return False if the disk has too little room."""
+        """Make a snapshot of the present state; return False if the disk has too little room.
+
+        Returns True without writing if there is nothing new to save, or if the state is still ahead of the core after a
+        start.
+        """
         try:
             await self._make()
         except DiskSpaceError as error:

@@ -70,7 +70,7 @@ class StateMachine:
         self._listeners.append(listener)
 
     async def wait_state(self, since: State | None = None) -> State:
-        """Return the newest state as soon as it is not `since`."""
+        """Wait until there is a state other than `since`, and return it. With None, any state will do."""
         while self.state is None or self.state is since:
             await self._changed.wait()
         return self.state

@@ -64,7 +64,10 @@ class VolumeContents:
             self._digest_path(mount).write_text(digest)
 
     def has_data(self, mount: AnonymousMount) -> bool:
-        """Whether a volume has other files than at first, or may have."""
+        """Return whether a volume has files that differ from its initial ones; True if that cannot be determined.
+
+        An empty volume has no data. A recorded digest that no longer matches is deleted.
+        """
         digest = _digest_of(self._root, mount)
         with suppress(OSError):
             if digest == self._digest_path(mount).read_text():

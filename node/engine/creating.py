@@ -35,6 +35,7 @@ def create_container(
 
     `resolv_conf`, if given, is mounted at /etc/resolv.conf. `secrets` provides the secret files to mount. `contents`
     records the initial files of each new anonymous volume. `balancers` is the parent of the load balancers' folders.
+    Missing bind-mounted host paths are first filled from their seeds (node.engine.seeding).
     """
     launch = spec.launch
     fields = msgspec.to_builtins(launch)

@@ -12,7 +12,7 @@ from node.ports import BOTH, UNFINISHED, LogLine
 
 HEAD_BYTES = 8
 MAX_LINE_BYTES = 64 * 1024
-"""Longer lines are split into parts of at most this length."""
+"""Most bytes of an unfinished line that are buffered; beyond that, the line is returned in parts."""
 MAX_STAMP_BYTES = 36
 """Maximum length of a timestamp with nanoseconds and UTC offset, including the space after it."""
 

@@ -172,7 +172,7 @@ class DockerEngine:
         return await trio.to_thread.run_sync(self._cgroups.measure, external_ids)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
-        """List this cluster's containers."""
+        """List this cluster's containers. The first call also deletes resolv.conf files that none of them mounts."""
         if not self._has_swept:
             # Before the first container is created: its file must not look like one that is left over.
             await self._call(lambda client: _sweep(client, self._cluster_id, self._resolv_dir))
@@ -254,7 +254,7 @@ class DockerEngine:
         return await self._call(lambda client: self._pulled.remove(client, image_id))
 
     async def disk_space(self) -> DiskSpace | None:
-        """Return the space in the fullest of Docker's data folders."""
+        """Return the space in the fullest of Docker's data folders; None if none of them can be measured."""
         if self._folders is None or self._folders[0] is not self._client:
             # A Docker that has restarted may have other folders.  While it is down, the last ones count.
             with suppress(EngineError):
@@ -331,7 +331,10 @@ class DockerEngine:
         return False
 
     async def remove(self, external_id: str) -> None:
-        """Remove a container, and its anonymous volumes that hold no data."""
+        """Remove a container, and its anonymous volumes that hold no data.
+
+        A running container is killed. A missing container is no error.
+        """
 
         def remove(client: docker.APIClient) -> None:
             found = client.inspect_container(external_id)

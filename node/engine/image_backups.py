@@ -55,7 +55,7 @@ class ImageBackups:
     def write(self, image: LocalImage, archive: tarfile.TarFile) -> None:
         """Store an image's archive, unless that would nearly fill the disk, which also holds the cluster's state.
 
-        Raises EngineError if the archive is incomplete.
+        Raises OSError if there is too little room, and EngineError if the archive is incomplete.
         """
         self._folder.mkdir(mode=0o700, exist_ok=True)
         self._blobs.mkdir(exist_ok=True)

@@ -140,7 +140,10 @@ class DockerImages:
         return await self._identify(found[0])
 
     async def keep(self, image: LocalImage) -> None:
-        """Tag a built or loaded image as a local image. Raises EngineError if it is for another architecture."""
+        """Tag a built or loaded image as a local image. Raises EngineError if it is for another architecture.
+
+        An image for another architecture is also deleted, unless it has a tag.
+        """
         engine_id = await self._find_engine_id(image.id)
         await self._call(lambda client: _tag_local_image(client, image, engine_id))
 

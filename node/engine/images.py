@@ -23,7 +23,8 @@ def verify_origin(
     """Confirm and record that this host's copy of `image` came from its registry, and was not built locally.
 
     Does nothing if the origin is known. Otherwise, unless `pulled` has a record of the pull, the registry is asked for
-    the image's digest. The result is recorded in `identities`.
+    the image's digest. The result is recorded in `identities`. If the registry answers with a rate limit, an image that
+    Docker cannot export is assumed to have come from there.
     """
     if reference := identities.find_unverified_digest(client, image):
         try:
@@ -40,7 +41,11 @@ def verify_origin(
 def pull_image(
     client: docker.APIClient, identities: ImageIdentities, image: str, login: Login | None, platform: str | None
 ) -> None:
-    """Pull an image by tag or digest, and record that its registry served it."""
+    """Pull an image by tag or digest, and record that its registry served it.
+
+    If `image` has both, the digest is pulled and given the tag, unless that tag names an image without a registry
+    digest, such as a local build.
+    """
     repository, tag, digest = split_image(image)
     lines = client.pull(
         repository, digest or tag, stream=True, decode=True, auth_config=_auth(login), platform=platform

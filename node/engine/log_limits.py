@@ -34,7 +34,8 @@ class LogLimits:
         """Return `spec` with LIMITS added to its log options, if the container's log would otherwise be unbounded.
 
         `spec` is returned unchanged if the container uses a driver other than UNLIMITED_DRIVER, or if `spec` or
-        Docker's defaults set `max-size`. Blocks, and raises the client's errors.
+        Docker's defaults set `max-size`. While those defaults are unknown, a temporary container (PROBE) is created to
+        read them. Blocks, and raises the client's errors.
         """
         launch = spec.launch
         if (launch.log_driver or UNLIMITED_DRIVER) != UNLIMITED_DRIVER or "max-size" in launch.log_options:

@@ -23,8 +23,9 @@ log = logging.getLogger("corral.engine")
 def ensure_network(client: docker.APIClient, spec: NetworkSpec, cluster_id: str) -> str:
     """Create or replace the network, connect the containers that have lost it, and return its MTU.
 
-    Docker cannot change the options of a network.  So when an upgrade of Docker calls for another gateway mode, the
-    containers are moved to a new network while they run.  The next call completes a move that was interrupted.
+    Docker cannot change the options of a network. So when an upgrade of Docker calls for another gateway mode, the
+    containers are moved to a new network while they run. The next call completes a move that was interrupted. A network
+    that differs only in its MTU is kept while a container is on it, so the result may differ from `spec.mtu`.
     """
     # Since Docker 28, packets from other hosts to a container's address are dropped in the default mode.
     gateway_mode = "nat-unprotected" if _engine_major(client) >= 28 else None

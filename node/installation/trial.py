@@ -41,7 +41,10 @@ class Trial:
 
     release: Path
     verdict: Path
-    """The file that receives the reason for failure, phrased to follow the release's name in a sentence."""
+    """The file that receives the reason for failure, phrased to follow the release's name in a sentence.
+
+    It is also written after a passed trial, with the reason to report if the new release then does not stay up.
+    """
 
     def begin(self, options: Sequence[str]) -> NoReturn:
         """Replace this process with the trial; `options` are those of the daemon."""

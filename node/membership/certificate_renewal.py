@@ -74,7 +74,7 @@ class CertificateRenewal:
         return any(is_issued_by(certificate, ca) for ca in certificates_from_pem(self.identity.current.ca_pem))
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Check the certificate once an hour until cancelled."""
+        """Check the certificate once an hour and renew it when due, until cancelled. Failures are retried sooner."""
         task_status.started()
         while True:
             due = renew_at(self.certificate)

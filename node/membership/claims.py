@@ -164,6 +164,9 @@ class Claims:
         """Send this daemon's claim to the other hosts, and return once this node may take part in the cluster.
 
         Raises CannotRunError if the claim is refused, because another machine already has this host's identity.
+
+        Before sending, this records the start in the file `starts`. If the local state has no row for this host, no
+        claim is sent and the node may take part at once.
         """
         is_waiting = False
         while (host := self._row()) is not None:

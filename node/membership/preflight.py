@@ -84,7 +84,10 @@ class LocalRequirements:
 
 
 async def check_local(local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
-    """Run the checks that need no other host."""
+    """Run the checks that need no other host.
+
+    If `local.overlay_port` is None, only root, Docker, the API and peer ports, and the disk are checked.
+    """
     docker, version = await ask_docker(ask_version)
     findings = [
         check_root(local.euid),
@@ -222,7 +225,10 @@ def check_certificate(certificate: "Certificate", now: float) -> Finding:
 
 
 def check_disk(folder: Path) -> Finding:
-    """Fail if the data folder cannot be written; checks its nearest existing parent and writes nothing."""
+    """Fail if the data folder cannot be written, and otherwise return the result of `check_free_space`.
+
+    If the folder does not exist, its nearest existing parent is checked. Nothing is written.
+    """
     there = next(path for path in (folder, *folder.absolute().parents) if path.exists())
     choose = "choose another folder with --data-dir"
     if not there.is_dir():
@@ -336,7 +342,11 @@ def _port_finding(me: str, target: ProbeTarget, what: str, kind: str, port: int,
 
 
 def check_path_mtu(me: str, other: str, found: int | None, wanted: int) -> Finding:
-    """Compare the path's MTU with the interface's; a smaller one is only a warning, since the overlay adapts to it."""
+    """Compare the measured path MTU `found` with the interface's MTU `wanted`.
+
+    The check fails if `found` is below MIN_PATH_MTU, or None (no probe arrived). Any other value below `wanted` is only
+    a warning.
+    """
     if found is None or found < MIN_PATH_MTU:
         carried = "no packet of a useful size" if found is None else f"{found} bytes"
         advice = f"raise the MTU of the network between them to {MIN_PATH_MTU} or more"

@@ -182,9 +182,10 @@ class Rejoiner:
             await self.wakeup.wait(at_most=REQUEST_INTERVAL, min_interval=1.0)
 
     async def rejoin(self, ca_pem: str | None, peers: Sequence[Endpoint]) -> None:
-        """Handle `node cluster rejoin`: request readmission from `peers`, trusting `ca_pem`.
+        """Handle `node cluster rejoin`: make `run` request readmission from `peers`, trusting `ca_pem`.
 
-        Without `ca_pem`, sign a new certificate with this host's own copy of the CA key.
+        This does not wait for the outcome. Without `ca_pem`, it instead signs a new certificate with this host's own
+        copy of the CA key. Raises RefusedError if this host has a leader.
         """
         if self.consensus.raft.leader is not None:
             raise RefusedError("Conflict", "this host has a leader, so it is not locked out: see `node status`")

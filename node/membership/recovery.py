@@ -131,7 +131,7 @@ class Recoverer:
         """Make `founder` start a new Raft group without the voters `give_up`, and return the executed plan.
 
         Both arguments come from `plan`; raises RefusedError if they are out of date. Waits up to FOLLOW_TIMEOUT for
-        this host to join the new group.
+        this host to join the new group, and returns the plan even if it has not joined by then.
         """
         if founder not in {*host_names(self.consensus.state), *self.consensus.members}:
             raise RefusedError("Conflict", CHANGED)

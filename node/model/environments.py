@@ -87,6 +87,7 @@ class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     secret_hash: bytes
     """What tokens are checked against."""
     expires: int | None = None
+    """When the token expires, in epoch milliseconds; None if it never does."""
     secret: SealedSecret | None = None
     """The token's secret, encrypted, so that administrators can see it again; None if it was shown only once."""
     uses_left: int | None = None

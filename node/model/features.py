@@ -48,7 +48,10 @@ def needed_level(record: msgspec.Struct) -> int:
 
 
 def without_new_fields(value: Any, level: int) -> Any:
-    """Return a record, or a collection of records, with the default in each field that `level` does not know."""
+    """Return a record, or a collection of records, with the default in each field that `level` does not know.
+
+    A field that only has new values (`Since.values`) keeps its value, even if `level` does not know that value.
+    """
     if isinstance(value, dict):
         return {key: without_new_fields(each, level) for key, each in value.items()}
     if isinstance(value, tuple):

@@ -9,7 +9,10 @@ DEFAULT_RELEASE = KubernetesRelease(version="1.34.3", image_prefix="registry.k8s
 
 
 def release_of(state: State, environment_id: int) -> KubernetesRelease:
-    """Return an environment's Kubernetes release: that of the control host that is upgraded last."""
+    """Return an environment's Kubernetes release: that of the control host that is upgraded last.
+
+    Without a control host, this is DEFAULT_RELEASE with the environment's overrides.
+    """
     plane = control_plane_of(state, environment_id)
     hosts = [each for each in plane.hosts if each.step != "gone"] if plane else []
     return hosts[-1].release if hosts else wanted_release(state.environments[environment_id], DEFAULT_RELEASE)

@@ -84,7 +84,7 @@ class ClusterUpgrade(
         return self.state not in ("finished", "rolled-back")
 
     def may_roll_back(self, feature_level: int) -> bool:
-        """Whether the previous releases can still run in a cluster of this level."""
+        """Whether the upgrade is not `finished`, and the previous releases can still run at `feature_level`."""
         return self.state != "finished" and feature_level <= self.from_level
 
     def of_host(self, host_id: int) -> HostUpgrade:

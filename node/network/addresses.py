@@ -125,7 +125,7 @@ def _quad(little_endian_hex: str) -> str:
 
 
 def find_overlaps(routes: Iterable[KernelRoute], network: str, *, ours: tuple[str, ...] = ()) -> tuple[str, ...]:
-    """Return as text the routes that overlap `network`, except those to the interfaces `ours`."""
+    """Return as text the routes that overlap `network`, except default routes and those via the interfaces `ours`."""
     wanted = IPv4Network(network)
     return tuple(
         f"{route.network} on {route.interface}"

@@ -132,7 +132,7 @@ class Gossip:
         self._waiting.cancel()
 
     async def leave(self) -> None:
-        """Announce that this node leaves, and wait long enough for that to spread."""
+        """Announce that this node leaves, and wait half a second for that to spread. No reply is awaited."""
         self._swim.leave(trio.current_time())
         self._waiting.cancel()
         await trio.sleep(0.5)

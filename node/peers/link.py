@@ -225,7 +225,8 @@ class Link:
     async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
         """Send one request to `node` at `where` (address and port), on a temporary connection.
 
-        Return the reply's payload, or None if the node is unreachable, refuses, or closes the connection first.
+        Return the reply's payload, or None if the node is unreachable, refuses, or closes the connection first. The
+        wait for the reply has no timeout.
         """
         channel = await self._connect_to(node, where)
         if channel is None:

@@ -1,7 +1,8 @@
 """Opens and serves streams: logs, commands and stats of any container, and the Docker daemon of any host.
 
-The API decides which client may open which stream.  A host that serves a stream to another node checks only that the
-node is a host of the cluster, and that the container belongs to the cluster and runs here.
+The API decides which client may open which stream.  A host that serves a stream to another node checks that the node
+is a host of the cluster, and that the container belongs to the cluster and runs here.  It sends images only within its
+environment, and connects to its Docker daemon only if node.plan.docker_access allows that.
 """
 
 import time

@@ -45,7 +45,10 @@ def trusted_cas(cluster: Cluster) -> tuple[bytes, ...]:
 
 
 def plan_ca(state: State, config: Config, me: NodeId) -> LeaderStep | None:
-    """Return what the leader `me` does next for the CA, if anything."""
+    """Return what the leader `me` does next for the CA, if anything.
+
+    If no host has the CA's key any more, this starts a rotation even though nobody has requested one.
+    """
     rotation = state.cluster.ca_rotation
     counted = {host.node for host in _unremoved_hosts(state) if rotation is None or host.id not in rotation.without}
     if me not in counted:

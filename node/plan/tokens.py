@@ -68,7 +68,10 @@ def token_of(state: State, proof: TokenProof) -> JoinToken:
 
 
 def why_invalid(state: State, token: JoinToken) -> str | None:
-    """Return why a token is invalid regardless of its expiry time, or None."""
+    """Return why a token is invalid because of its uses, its environment or its creator, or None.
+
+    This checks neither its expiry time nor its own `state`; `why_token_refused` does.
+    """
     if token.is_used_up:
         return "is used up"
     environment = state.environments.get(token.environment_id)

@@ -44,7 +44,8 @@ async def report_start(serves: trio.Event, is_active: trio.Event) -> None:
 async def feed_watchdog() -> None:
     """Send keep-alives to the manager's watchdog until cancelled, so that it detects a blocked event loop.
 
-    Return at once if no watchdog is configured for this process.
+    Return at once if no watchdog is configured for this process. Otherwise also enable `faulthandler`, so that the
+    watchdog's SIGABRT prints a traceback.
     """
     period = os.environ.get("WATCHDOG_USEC", "")
     if not period.isdigit() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):

@@ -261,7 +261,10 @@ def apply_proposals(
 
 
 def apply_proposal(state: State | None, proposal: Proposal) -> Applied[State | None]:
-    """Apply one log entry. If a proposal with its id was already applied, return the stored result instead."""
+    """Apply one log entry. If a proposal with its id was already applied, return the stored result instead.
+
+    A proposal so old that its result may have been forgotten is not applied, and gets TOO_OLD.
+    """
     if state is not None:
         txn = Txn(state, state.last_at)
         result, results = _apply_next(txn, proposal)

@@ -36,7 +36,7 @@ def needed_builds(builds: Mapping[str, ImageBuild], launches: Iterable[LaunchCon
 
 
 def is_current_version(service: Service, row: Container) -> bool:
-    """Whether a container is of the version that its service has now."""
+    """Whether a container is of the version that its service has now. False if it is being removed."""
     upgrade = service.upgrade
     if upgrade is not None and upgrade.made(row.create_index) != upgrade.made(service.create_index + 1):
         return False
@@ -48,7 +48,8 @@ def pin_build(txn: Txn, row: Container) -> None:
 
     If the version already has a build, `row` gets that build instead. Up to MAX_PINNED other containers of the version
     that wait for the same image are pinned too. If `row` is of the service's current version, the build is also stored
-    in the service. Does nothing if `row` is already pinned.
+    in the service. Does nothing if `row` is already pinned, is standalone or is being removed. A container from before
+    pinning (`build` is None) gets the reported build, and pins no other container.
     """
     found = row.seen.build
     if found is None or row.service_id is None or row.desired == "removed" or row.build not in (None, UNRESOLVED):

@@ -187,6 +187,7 @@ def with_event(events: tuple[HistoryEvent, ...], new: HistoryEvent) -> tuple[His
     """Return `events` with `new` appended.
 
     An equal event within REPEAT_WINDOW_MS is merged into `new` as a repeat, unless a user's action lies between them.
+    FOLLOW_UP_EVENTS are merged only if `new` also continues the earlier event; see `_is_next`.
     """
     for place in range(len(events) - 1, -1, -1):
         old = events[place]

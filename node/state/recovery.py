@@ -51,9 +51,10 @@ def recovered_state(
 ) -> State:
     """Return `state` with a recovery recorded, and with the nodes in `lost` expelled and refused from now on.
 
-    A lost host is removed, or becomes a placeholder if it had data, so that services wait for that data. If any node is
-    lost, a key rotation is requested. `founder` must be a host in `state`. The remaining hosts follow it as soon as it
-    reaches them, whatever their logs hold.
+    A lost host is removed, or becomes a placeholder if it had data, so that services wait for that data. Pending
+    creations and removals of cloud machines are suspended, and secrets that only lost hosts could decrypt are dropped.
+    If any node is lost, a key rotation is requested. `founder` must be a host in `state`. The remaining hosts follow it
+    as soon as it reaches them, whatever their logs hold.
     """
     at, before = next_time(state.last_at, now_ms), state.cluster.recovery
     hosts = [host for host in state.hosts.values() if host.removed is None]

@@ -45,7 +45,7 @@ class StateTraits(msgspec.Struct, frozen=True):
     `Service.upgrade` tells them apart.
     """
     moves: Mapping[ServiceAction, ServiceState] = msgspec.field(default_factory=dict)
-    """The next state for each request; a request that is missing here is refused."""
+    """The next state for each request; a request that is missing here is refused, except as `may_upgrade` allows."""
     settles: frozenset[ServiceState] = frozenset()
     """The states that a planner may set from this state, which include this state itself."""
 
@@ -128,5 +128,8 @@ def may_upgrade(service: Service) -> bool:
 
 
 def states_allowing(move: ServiceAction) -> frozenset[ServiceState]:
-    """Return the states in which clients may request an action."""
+    """Return the states in which clients may request an action.
+
+    For `upgrade`, the result lacks OPEN_UPGRADE_STATES, which also allow it; see `may_upgrade`.
+    """
     return frozenset(state for state, stage in STATE_TRAITS.items() if move in stage.moves)

@@ -168,7 +168,10 @@ class Txn:
         return self._cluster or self._base.cluster
 
     def view(self) -> State:
-        """Return a State with the rows and settings written so far. It is valid only until the next write."""
+        """Return a State with the rows and settings written so far. It is valid only until the next write.
+
+        All other fields, such as `cluster`, have their values from before the transaction.
+        """
         return msgspec.structs.replace(self._base, settings=self.settings, **self._tables)
 
     def table(self, kind: type[AnyRowT]) -> Mapping[int, AnyRowT]:
@@ -291,7 +294,10 @@ class Txn:
         return kind(**{"id": self.next_id(kind), "created": self.at, **shared, **others})
 
     def put(self, row: AnyRow) -> None:
-        """Write a row, new or changed; an equal row is no change."""
+        """Write a row, new or changed; an equal row is no change.
+
+        For a container, host, stack or service, `since` is overwritten with the time when its state last changed.
+        """
         kind = type(row)
         table = TABLE_OF[kind]
         rows = self._tables.get(table) or self._writable(table)

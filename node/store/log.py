@@ -98,7 +98,11 @@ class LogStore:
             mark.close()
 
     def load(self) -> tuple[SavedState, Index]:
-        """Return the core's starting state, and the highest index known to be committed at the last write."""
+        """Return the core's starting state, and the highest index known to be committed at the last write.
+
+        The file is flushed before this returns. After a failure it is first reopened and, unless the disk was only
+        full, rewritten.
+        """
         if self._database is None:
             self._open_again()
         with self._guarded() as database:

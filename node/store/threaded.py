@@ -66,7 +66,10 @@ class ThreadedStore:
         await self._call(self._store.write, output, commit, staging, inline=is_small)
 
     async def save_snapshot(self, snapshot: Snapshot) -> None:
-        """Store `snapshot` in place of the current snapshot. It is written in steps, so other writes can interleave."""
+        """Store `snapshot` in place of the current snapshot, unless that is at least as recent.
+
+        It is written in steps, so other writes can interleave. Raises DiskSpaceError if it would fill the disk.
+        """
         await self._call(self._store.check_snapshot_room, snapshot)
         await self._call(self._store.switch, await self._stage(snapshot))
         while await self._call(self._store.tidy):

@@ -317,8 +317,8 @@ class Raft:
     def propose_config(self, config: Config, now: float) -> Index:
         """Append a membership change, which takes effect at once; return its log index.
 
-        Raises ConfigRefused if it is unsafe, and ConfigInFlight, TransferInProgress or NotLeader if it is not possible
-        now.
+        Raises ConfigRefused if it is unsafe or a new voter has not caught up, and ConfigInFlight, TransferInProgress or
+        NotLeader if it is not possible now.
         """
         leadership = self._require_free_leader()
         # 4.1: one change at a time, and none before an entry of this term is committed: until then an earlier

@@ -144,7 +144,10 @@ class Election:
         return VoteReply(request.term if granted else self.term, granted, True)
 
     def answer_vote(self, sender: NodeId, request: VoteRequest) -> VoteReply:
-        """3.4, 3.6.1: vote once per term, and only for a candidate whose log is as up to date as ours."""
+        """3.4, 3.6.1: vote once per term, and only for a candidate whose log is as up to date as ours.
+
+        A member with an empty log grants no vote, since its disk may have been wiped.
+        """
         # 4.1: the candidate need not be in our configuration, which may be out of date.
         granted = (
             request.term == self.term

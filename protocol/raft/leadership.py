@@ -169,7 +169,10 @@ class Leadership(Replication):
         super()._send_round(now)
 
     def replace_state(self, peer: NodeId, now: float) -> None:
-        """Send our snapshot to a member whose log is fine, but whose state is wrong."""
+        """Send our snapshot to a member whose log is fine, but whose state is wrong.
+
+        Does nothing if we do not replicate to `peer` directly, or are already sending it a snapshot.
+        """
         progress = self._progress.get(peer)
         if progress is not None and progress.state is not ProgressState.SNAPSHOT:
             progress.become_snapshot(now, replaces=True)

@@ -295,7 +295,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """The last log index that the member is known to have."""
     state: ProgressState
     heard_at: float
-    """When the member last replied, in seconds on the driver's clock."""
+    """When the member last replied or, if it never has, when tracking began; in seconds on the driver's clock."""
     is_caught_up: bool
     """4.2.1: whether it could become a voter without delaying commits."""
     has_lost_log: bool = False

@@ -45,7 +45,7 @@ class HostView:
     preferred: Collection[NodeId] = ()
     """Hosts that are preferred as voters."""
     wanted: int | None = None
-    """The number of voters; None: `wanted_voters` decides."""
+    """The desired number of voters, capped by the group's size and MAX_VOTERS; None or 0: `wanted_voters` decides."""
     removed: Collection[NodeId] = ()
     """Members whose hosts were removed, possibly including `me`. They are never promoted, nor counted as voters."""
     read_only_since: Mapping[NodeId, float] = field(default_factory=dict)

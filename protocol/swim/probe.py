@@ -188,7 +188,10 @@ class Prober:
             self._round.insert(self._rng.randrange(len(self._round) + 1), node)
 
     def probe_next(self, node: NodeId, now: float) -> None:
-        """Make `node` the next member to probe, without delay if the previous probe was answered or skipped."""
+        """Make `node` the next member to probe, without delay if the previous probe was answered or skipped.
+
+        Does nothing if the queue of pending probes is already twice as long as the member table.
+        """
         if len(self._round) < 2 * len(self._table.rows):
             self._round.append(node)
             if self._is_skipped or (self._probe is not None and self._probe.answered):

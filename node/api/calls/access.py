@@ -110,7 +110,10 @@ class Access:
             raise _too_many(str(busy), 1.0) from None
 
     async def reuse_or_hash(self, account_id: int, login: str, password: str, address: str) -> str:
-        """Return the stored hash if the account already has this login and password, else a new one."""
+        """Return the stored hash if the account already has this login and password, else a new one.
+
+        The comparison counts as a login attempt: a different password is throttled like a wrong one.
+        """
         row = _password_of(self._replica.state, login)
         if row is not None and row.account_id == account_id and await self.is_right(row, password, address):
             return row.secret_hash
@@ -157,6 +160,7 @@ class Access:
         """Log in with a local password and return the new session; raise ApiError 401 for wrong credentials.
 
         `code` is `user:password`, `cookie` the device cookie, and `second_factor` a TOTP or recovery code.
+        An account that is a member of no environment gets a new environment of its own.
         """
         state = self._replica.state
         login, colon, password = code.partition(":")
@@ -222,6 +226,7 @@ class Access:
         """Return a session for a user whom a provider has authenticated; raise RefusedError if access is denied.
 
         A draft provider becomes active, and the user an administrator: pass a draft only at an administrator's request.
+        An account that is a member of no environment gets a new environment of its own.
         """
         identity, groups = stored_identity(person.identity), stored_groups(person)
         # Refused commands take room in the log too, and everybody has an account at GitHub.

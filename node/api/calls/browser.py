@@ -49,8 +49,9 @@ def wants_html(request: Request, params: Sequence[tuple[str, str]]) -> bool:
 
 
 def check_csrf(request: Request, method: str, urls: Urls) -> None:
-    """Raise ApiError 403 if a modifying request lacks the right CSRF token or comes from another site.
+    """Raise ApiError 403 if a modifying request may be a cross-site request forgery.
 
+    A request with the CSRF cookie must repeat it in a header.  One without the cookie must not come from another site.
     `method` is the effective HTTP method, which the query parameter `_method` may have overridden.
     """
     if method == "GET" and request.method in ("GET", "HEAD"):
@@ -77,7 +78,7 @@ def check_host_header(request: Request, state: State) -> None:
 
     Call this for requests without credentials.  Any site can make its own name resolve to a node.  The site's page then
     has the same origin as the API, and could send any request and read the response; but it cannot change the Host
-    header.  HTTPS requests, and requests that do not come from a browser, always pass.
+    header.  HTTPS requests, clients other than browsers, IP addresses and names without a dot always pass.
     """
     host = request.header("host") or ""
     # Over TLS, the browser has checked the name in the certificate.

@@ -189,7 +189,11 @@ class Call:
         return self.node.keys
 
     def owns(self, environment_id: int | None) -> bool:
-        """Whether the caller may see rows of this environment (None: of no environment)."""
+        """Whether the caller may see rows of this environment (None: of no environment).
+
+        A request with a `scope` sees only that environment, even if the caller is an administrator.  Without a scope,
+        administrators see all rows, and other callers none.
+        """
         if self.scope is None:
             return self.caller.kind == "admin"
         return environment_id == self.scope

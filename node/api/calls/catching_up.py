@@ -34,7 +34,10 @@ class CatchUp:
         self._next_at = -inf
 
     async def wait(self) -> None:
-        """Wait until this node has applied everything committed before this call, for at most TIMEOUT."""
+        """Wait until this node has applied everything committed before this call, for at most TIMEOUT.
+
+        After a timeout, or if the cluster is unavailable, this returns without an error: the state may still be stale.
+        """
         started_before = self._last_started
         with trio.move_on_after(TIMEOUT):
             async with self._lock:

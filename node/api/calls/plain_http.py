@@ -14,7 +14,7 @@ OPEN_PATH = "/v1/join"
 
 
 def refuse_plain_http(request: Request) -> Response | None:
-    """Return a refusal for a request over the network without TLS, else None."""
+    """Return a 403 for a request from another host without TLS, unless it is a GET of OPEN_PATH; else None."""
     if request.scheme == "https" or request.is_local or is_loopback(request.client):
         return None
     if request.path == OPEN_PATH and request.method == "GET":

@@ -333,4 +333,7 @@ LOCAL_AUTH_CONFIG = Definition(
     identify=lambda row: None,
     keeps_admin_rights=True,
 )
-"""The resource to which an administrator POSTs to turn access control with local passwords on or off."""
+"""The resource to which an administrator POSTs to turn access control with local passwords on or off.
+
+A POST without `enabled: true` turns it off.  If it is off already, a login in such a POST is stored for a trial.
+"""

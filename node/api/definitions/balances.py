@@ -84,4 +84,7 @@ MIGRATE = Action(
     command=_migrate,
     when=lambda call, row: row.service_id is not None,
 )
-"""The container action that asks to move a service's running container to the host `hostId`."""
+"""The container action that asks to move a service's running container to the host `hostId`.
+
+Without `hostId`, it cancels an earlier request.
+"""

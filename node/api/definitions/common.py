@@ -88,7 +88,7 @@ def common_values(
 
     `owner` is the id of the owning environment or account; None means the administrator.  `transitioning` is `error`
     with `failed`, and otherwise `yes` for a `state` such as `requested` or `removing`.  `message` becomes
-    `transitioningMessage`.
+    `transitioningMessage`, which in such a state defaults to "In Progress".
     """
     is_transitioning = state == "requested" or (state.partition("-")[0].endswith("ing") and state != "running")
     return {

@@ -37,7 +37,7 @@ COMPOSE_CONFIG_INPUT = Definition(
     fields={"serviceIds": define("array[reference[service]]", CREATE | NULLABLE)},
     acl={"admin": "c", "project": "c"},
 )
-"""The request body of `exportconfig`: the services to export, by default all."""
+"""The request body of `exportconfig`: the services to export, by default all but the built-in balancer."""
 
 
 def _exported(call: Call, row: Stack, chosen: set[int]) -> list[Service]:

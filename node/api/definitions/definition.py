@@ -56,7 +56,7 @@ class Field(msgspec.Struct, frozen=True):
     valid_chars: str | None = None
     """The allowed characters, as the inside of a regex character class, such as `a-z0-9`."""
     max_items: int | None = None
-    """Most entries of an array; set where entries are costly to parse."""
+    """Most entries of an array, set where entries are costly to parse; with None, the general limit applies."""
     description: str | None = None
     is_once: bool = False
     """Whether the value is shown only once, in the response to the request that creates the resource."""
@@ -65,11 +65,11 @@ class Field(msgspec.Struct, frozen=True):
     is_filter: bool = True
     """Whether collections may be filtered by this field."""
     admin_only: bool = False
-    """Whether the field is left out of the schema for requests that are limited to one environment."""
+    """Whether the field is left out of schemas and responses for all roles but `rights.ADMIN_ROLES`."""
     admin_create: bool = False
     """Whether only administrators may set the field when they create the resource."""
     later: str | None = None
-    """If set, the field is unsupported and accepts only its default; the text tells the client why."""
+    """If set, the field is unsupported and accepts only its default or an empty value; the text says why."""
 
 
 def define(type_: str, flags: FieldFlag = FieldFlag.READ_ONLY, **more: Any) -> Field:
@@ -147,11 +147,14 @@ class Action:
     command: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
     """For actions that change the state: returns the command to submit."""
     operate: Callable[[NodeOperations, Input], Awaitable[Values]] | None = None
-    """For actions on this node itself instead of the state: runs the action, and returns the response's values."""
+    """For actions on this node itself instead of the state: runs the action, and returns the response's values.
+
+    If these are empty, the response is the resource itself.
+    """
     access: Callable[[Call, Any, Input], Any] | None = None
     """For actions that change nothing and give access to a websocket: returns the row to answer with."""
     answer: Callable[[Call, Any, Input], Awaitable[Any]] | None = None
-    """For actions that do not change their row and may take long: returns the row to answer with, or a response."""
+    """For actions that do their own work, which may submit commands: returns the row to answer with, or a response."""
     later: str | None = None
     """If set, the action is unsupported and always refused; the text tells the client why.
 
@@ -160,7 +163,7 @@ class Action:
     local_only: bool = False
     """Only available over the unix socket."""
     status: int = 202
-    """The status of the answer: 202 for a step of the state machine, 200 for an immediate change."""
+    """The HTTP status, used only with `command`: 202 for a step of the state machine, 200 for an immediate change."""
     when: Callable[[Call, Any], bool] = lambda call, row: True
     """Returns whether the action is available on a row that is in one of `states`."""
     why_forbidden: Callable[[Call, Any], str | None] = lambda call, row: None
@@ -179,7 +182,10 @@ class Creation(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Definition:
-    """An API resource type.  Each exists once and is equal only to itself, so that derived values can be cached."""
+    """An API resource type.  Each exists once and is equal only to itself, so that derived values can be cached.
+
+    Creating a definition registers its `prefix` for `format_id`.
+    """
 
     id: str
     plural: str
@@ -230,7 +236,7 @@ class Definition:
     access_hint: str | None = None
     """A hint added to the error for callers whose role may not use this type."""
     later: str | None = None
-    """If set, creating and changing resources of this type is unsupported; the text tells the client why."""
+    """The reason that a client is given when an HTTP method is refused on this type; it forbids nothing by itself."""
     is_ephemeral: bool = False
     """Whether its rows exist only for one response, and have neither id nor URL."""
     shown_as: str | None = None

@@ -35,7 +35,10 @@ KEY_ROTATION_ACTIONS = (
     Action("rotategossip", _ACTIVE, output="cluster", command=lambda call, row, data: RotateKeys(cause="gossip")),
     Action("rotatesessions", _ACTIVE, output="cluster", command=lambda call, row, data: RotateKeys(cause="sessions")),
 )
-"""The `cluster` actions that start a rotation: of the gossip key, and of the session signing key."""
+"""The `cluster` actions that start a rotation: of the gossip key, and of the session signing key.
+
+`rotatesessions` also ends all login sessions.
+"""
 KEY_ROTATION = Definition(
     id="keyRotation",
     plural="keyRotations",

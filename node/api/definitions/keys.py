@@ -192,8 +192,8 @@ def _check_expiry(call: Call, expires: int | None) -> int | None:
 def url_for_hosts(call: Call) -> str:
     """Return the API URL that other hosts should use to join the cluster.
 
-    This is the setting `api.host` if it is set, else the URL that the client used.  If the client came through loopback
-    or the unix socket, this host's own address is used instead.
+    This is the setting `api.host` if it is set, else the URL that the client used.  Without the setting, a client that
+    came through loopback or the unix socket gets this host's own address.
     """
     if (url := read_api_host(call.state.settings.get(API_HOST, ""))) is not None:
         return url

@@ -147,7 +147,7 @@ def why_no_build(state: State, claims: Mapping[str, Any]) -> str | None:
     """Return why the holder of a ticket may no longer build or push images, or None if that is still allowed.
 
     `claims` are the ticket's claims.  The holder's role is looked up again in `state`, because it may have changed
-    since the ticket was issued.
+    since the ticket was issued.  Only users are checked: administrators and keys of environments always pass.
     """
     caller = msgspec.convert(claims[HOLDER]["caller"], Caller)
     if caller.kind != "user" or caller.account_id is None:

@@ -57,6 +57,7 @@ def read_orchestration(data: Input, current: Orchestration) -> Orchestration | N
     """Return the orchestrator that a request switches to, or None.
 
     Clients send back all fields that they were shown, so only values that differ from `current` count.
+    Setting the flag of `current` to false selects Cattle.  Raises ApiError if the request selects two orchestrators.
     """
     flagged = [name for name in _FLAGS if data.get(name)]
     wanted: set[Orchestration] = {data.get("orchestration") or current, *flagged} - {current}

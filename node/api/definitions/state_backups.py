@@ -23,7 +23,7 @@ _ACTIVE = frozenset({"active"})
 
 
 def backup_values(call: Call) -> Values:
-    """Return the fields of `cluster` about backups."""
+    """Return the fields `paused` and `backups` of `cluster`; `backups` is None except for administrators."""
     cluster = call.state.cluster
     listed = [
         {

@@ -209,7 +209,10 @@ UPGRADE_PACE = Definition(
 
 
 def pace_of(data: Input | None) -> UsualPace | None:
-    """Convert the `upgradePace` of a request: batch size, intervals and start order for redeploys."""
+    """Convert the `upgradePace` of a request: batch size, intervals and start order for redeploys.
+
+    A field that is missing, null or 0 gets its default.
+    """
     if data is None:
         return None
     return UsualPace(**{field: data[name] for name, field in _PACE_FIELDS.items() if data.get(name)})

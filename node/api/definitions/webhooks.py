@@ -44,7 +44,7 @@ def webhooks_of(stacks: Iterable[Stack]) -> Iterator[WebhookRow]:
 
 
 def find_webhook(state: State, text: str) -> WebhookRow | None:
-    """Return the webhook whose API id is `text`, or None."""
+    """Return the webhook whose API id is `text`; None if there is none, or its stack is being removed."""
     stack = state.stacks.get(parse_id(text.partition("-")[0]) or 0)
     return next((row for row in webhooks_of([stack] if stack else ()) if row.id == text), None)
 

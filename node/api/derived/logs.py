@@ -129,7 +129,7 @@ _TABLES: dict[Subject, tuple[Table, str]] = {
 
 
 def subject_exists(state: State, query: LogQuery) -> bool:
-    """Whether the queried container, service or stack still exists."""
+    """Whether the queried container, service or stack still exists; raises KeyError for the kind `project`."""
     row = getattr(state, _TABLES[query.kind][0]).get(query.id)
     return row is not None and row.removed is None
 

@@ -266,7 +266,7 @@ def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterat
 
 
 def all_volumes(index: Index, on_disk: VolumeLister = lambda host_id: ()) -> Iterator[Volume | None]:
-    """Yield all volumes ordered by id, host by host."""
+    """Yield all volumes ordered by id, host by host, with pauses."""
     for host_id in sorted({*index.state.hosts, *index.containers_of_host}):
         yield from volumes_of_host(index, host_id, on_disk)
 
@@ -332,7 +332,7 @@ def _address(number: int, owner: Host | Container, environment_id: int, key: str
 
 
 def addresses_of(hosts: Iterable[Host], containers: Iterable[Container]) -> Iterator[IpAddressRow]:
-    """Yield the addresses of hosts and containers, ordered by id."""
+    """Yield the addresses of `hosts` and `containers` ordered by id; both must already be in that order."""
     of_hosts = (address for host in hosts if (address := host_address(host)) is not None)
     of_containers = (address for row in containers if (address := container_address(row)) is not None)
     return merge(of_hosts, of_containers, key=lambda address: address.id)

@@ -19,7 +19,7 @@ _VOID = frozenset({"input", "link", "meta", "br", "hr"})
 
 
 def tag(element: str, /, *children: Child, **attributes: str | bool | None) -> Markup:
-    """Return an element; children and values that are not Markup are escaped.
+    """Return an element; all attribute values, and the children that are not Markup, are escaped.
 
     Attributes that are None or False are left out; True has no value.  `class_` and `data_x` stand for class and
     data-x.

@@ -35,7 +35,8 @@ _WRAPPED = re.compile(r"(array|map|reference)\[(.*)\]\Z")
 def read_input(definition: Definition, data: Mapping[str, Any], mode: Mode, call: Call) -> Input:
     """Return the fields of `data` that the caller may set, or raise ApiError for the first invalid one.
 
-    Only in the mode `create` are defaults added and required fields enforced.
+    Only in the mode `create` are defaults added and required fields enforced.  Nested objects are always read in
+    that mode, even in an update.
     """
     wanted: Input = {}
     for name, spec in definition.fields.items():

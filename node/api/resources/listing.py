@@ -37,7 +37,7 @@ from node.runtime.checkpoints import RENDERED_AT_A_TIME, with_checkpoints
 DEFAULT_LIMIT = 100
 """Rows per page if the query has no `limit`."""
 MAX_LIMIT = 10_000
-"""Maximum rows per page; a larger `limit` is reduced to this."""
+"""Maximum rows per page; a larger `limit` is reduced to this, but one of 0 or less turns paging off."""
 MAX_FILTERS = 32
 """Maximum number of filters in one query."""
 MAX_VALUE = 4096

@@ -201,7 +201,7 @@ def plan_action(
 ) -> Submission | Operation | Json:
     """Plan POST /TYPE/ID?action=NAME.
 
-    Return a Submission if the action changes the cluster state, the finished response if it only grants access to a
+    Return a Submission if the action is carried out by a command, the finished response if it only grants access to a
     websocket, and otherwise an Operation.
     """
     require_permission(call, definition, "r", "GET")

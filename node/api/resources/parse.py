@@ -46,7 +46,11 @@ class ResourcePath(msgspec.Struct, frozen=True):
 
 
 def parse_path(path: str) -> ResourcePath:
-    """Split a URL path into its parts; raise ApiError if it does not have the shape of an API path."""
+    """Split a URL path into its parts; raise ApiError if it does not have the shape of an API path.
+
+    `/v1/projects/ID` is a scope only if it is followed by `scripts` or a known type other than `projectmembers`.
+    Otherwise `projects` is the type, and ID the resource id.
+    """
     segments = [unquote(segment) for segment in path.removesuffix("/").split("/")[1:]]
     if not segments or segments == [""]:
         return ResourcePath()

@@ -103,7 +103,7 @@ class Subscriber:
         self.is_ping_due = subscription.is_indexed
         """Whether a ping must be sent at once, without waiting for the ping interval."""
         self.lost: str | None = None
-        """Why the subscriber was disconnected; None while it is connected."""
+        """The reason given to `end`, or None. A disconnection for `is_behind` does not set it."""
         self.backlog_bytes = 0
         """The size of its unsent events."""
         self.cut = trio.CancelScope()
@@ -118,7 +118,10 @@ class Subscriber:
         return (replace(call.caller, key_id=None, session=None), call.scope, call.role, call.urls, self.subscription)
 
     def offer(self, key: Key, frame: str) -> None:
-        """Queue the event text `frame` for the resource `key`, replacing any unsent event of that resource."""
+        """Queue the event text `frame` for the resource `key`, replacing any unsent event of that resource.
+
+        If the backlog grows beyond MAX_BACKLOG, this sets `is_behind`, and the client is then disconnected.
+        """
         self.backlog_bytes += len(frame) - len(self._frames.get(key, ""))
         self._frames[key] = frame
         self.is_behind = self.is_behind or len(self._frames) > MAX_BACKLOG

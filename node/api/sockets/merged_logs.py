@@ -141,6 +141,9 @@ class MergedLogs:
 
         Without `query.follow`, return once the existing lines are delivered. With it, also deliver new lines, and
         return only when the selected containers and services can produce no more.
+
+        Only MAX_FOLLOWED containers are read at a time, and a `limited` notice says if others are left out. A query of
+        the kind `project` without `follow` leaves none out: it reads them in groups, each in its own time order.
         """
         await _LogSession(self._streams, self._replica, query, give).run()
 

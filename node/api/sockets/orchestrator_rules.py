@@ -158,7 +158,10 @@ def check_site(request: Request) -> None:
 
 
 def find_role(caller: Caller, target: ProxyPath, state: State) -> tuple[int, str]:
-    """Return the id of the environment in the path and the caller's role there, or raise ApiError."""
+    """Return the id of the environment in the path and the caller's role there, or raise ApiError.
+
+    Administrators, and environment keys without a role of their own, count as `owner`.
+    """
     scope = scope_of(target.project, None, caller, state)
     environment = state.environments[scope.environment_id or 0]
     if environment.orchestration != target.name:

@@ -45,7 +45,8 @@ def event_names(params: Params) -> frozenset[str]:
 def subscription_of(call: Call, params: Params) -> Subscription:
     """Parse the query parameters of a subscribe request into a Subscription.
 
-    Raises ApiError if they name an unknown field, or a resource type for which there are no events.
+    Unless `eventNames` has `resource.change`, the result selects no resource type, whatever `resourceTypes` says.
+    Raises ApiError if the parameters name an unknown field, or a resource type for which there are no events.
     """
     types: frozenset[str] | None = None
     for name in values_of(params, "resourceTypes"):

@@ -73,7 +73,8 @@ class OAuthClient:
     def __init__(self, authority: str, *, is_local: bool) -> None:
         """Create a client that trusts the CA certificate `authority` (PEM), or the host's trust store if it is empty.
 
-        `is_local` means that the server is on this host; only then are plain HTTP URLs on loopback allowed.
+        `is_local` means that the server is on this host; only then are plain HTTP URLs on loopback allowed. It also
+        bypasses any proxy set in the environment.
         """
         self._authority, self._is_local = authority, is_local
         self._tls: ssl.SSLContext | None = None

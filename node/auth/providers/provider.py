@@ -31,7 +31,7 @@ class ProviderIdentity:
     type: str
     """Rancher's `externalIdType`, such as `openldap_user`, `ldap_group` or `github_org`."""
     id: str
-    """The provider's stable id: never a name, a DN or a mail address."""
+    """The provider's stable id, not a name, DN or mail address. Only OpenID Connect groups have their name as id."""
     login: str = ""
     name: str = ""
 
@@ -56,7 +56,7 @@ class Provider(Protocol):
         """Return the user's current identity and groups; raise LoginRefused if they are deleted or disabled."""
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
-        """Return at most 50 users and groups whose names start with `text`.
+        """Return at most 50 users and groups that match `text`, by prefix where the provider supports that.
 
         `token` is the `ProviderUser.token` of the user who searches.
         """

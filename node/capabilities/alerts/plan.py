@@ -93,7 +93,10 @@ class ProblemTracker:
         return any(self.spans[key][1] - self.spans[key][0] >= delay for key in keys)
 
     def has_ended(self, state: State, reported: ToldProblem, now: int, delay: int) -> bool:
-        """Whether a reported problem is known to have been absent long enough to count as resolved."""
+        """Whether a reported problem is known to have been absent long enough to count as resolved.
+
+        If the problem cannot be observed now, this records `now` in `hidden`, which restarts the wait.
+        """
         if is_hidden(state, key := reported.item.key):
             self.hidden[key] = now
         seen = max(self.began, self.hidden.get(key, 0), self.spans[key][1] if key in self.spans else 0)
@@ -160,7 +163,8 @@ def plan_alerts(
 ) -> QueueAlerts | None:
     """Return the command that queues a receiver's due messages: at most one "resolved" and one "firing".
 
-    Return None if nothing is due, or if the outbox is full. Call `watch.note` with the same `problems` and `now` first.
+    Return None if nothing is due, or if the outbox lacks room for two messages. Call `watch.note` with the same
+    `problems` and `now` first.
     """
     if len(row.outbox) + 2 > MAX_OUTBOX:
         return None  # Once the outbox has room, the receiver gets the problems that exist then.

@@ -48,7 +48,10 @@ class BalancerCounters:
         )
 
     async def status_of(self, service_id: int, hosts: Collection[Host]) -> BalancerStatus:
-        """Return a balancer's status, combined from the hosts that reply in time."""
+        """Return a balancer's status, combined from the hosts that reply in time.
+
+        At most MAX_QUERIED_HOSTS are asked. The result is cached by `service_id` for CACHE_TTL, whatever `hosts` is.
+        """
         self._last = {key: each for key, each in self._last.items() if each.until > trio.current_time()}
         if (last := self._last.get(service_id)) is None:
             last = self._last[service_id] = _LastStatus()

@@ -157,6 +157,8 @@ class Catalogs:
 
         Raises RefusedError if the source is unknown or the change is rejected, and Unavailable if it cannot be
         committed.
+
+        A failed fetch raises nothing: it only sets the source's `error`.
         """
         row = self._source(source_name)
         report = await self.check(row)

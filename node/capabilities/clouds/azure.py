@@ -66,7 +66,8 @@ class Azure:
     def find(self, uuid: str) -> Sequence[Instance]:
         """Return the VM of the machine with this Corral uuid, as a list of at most one.
 
-        A deployment in progress counts as a pending instance. A failed deployment raises CloudError.
+        A deployment in progress counts as a pending instance. A failed deployment raises CloudError, unless the VM runs
+        or its resource group is being deleted.
         """
         if not (group := self._group(uuid)):
             return []

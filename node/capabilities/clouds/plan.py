@@ -38,6 +38,7 @@ def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCal
     """Return the provider call that a machine needs next, or None.
 
     `voters` are the node ids of the Raft voters. As long as any removed host is still a voter, no machine is destroyed.
+    While the cluster is paused, no call is due.
     """
     if state.cluster.is_paused:
         return None
@@ -110,7 +111,10 @@ def after_refusal(row: CloudMachine, why: str, now: int) -> ReportMachine | None
 
 
 def after_error(row: CloudMachine, error: CloudError) -> ReportMachine | None:
-    """Return a report that only records the error message, since the call's outcome is unknown."""
+    """Return a report that only records the error message, since the call's outcome is unknown.
+
+    Return None if the machine is in the state `error`, or if its message already starts like the new one.
+    """
     if row.state == "error" or row.message[:_ERROR_PREFIX_LENGTH] == str(error)[:_ERROR_PREFIX_LENGTH]:
         return None
     return _report(row, message=str(error))

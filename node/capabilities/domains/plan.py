@@ -165,7 +165,8 @@ def after_check(
 ) -> ClaimDomainOrder | ReportDomainProblem:
     """Return the command to submit after a check: a claim to order now, or a report that schedules another check.
 
-    `problem` is the result of `check_problem`, and `resolves` says whether the name has any address.
+    `problem` is the result of `check_problem`, and `resolves` says whether the name has any address. A name that
+    resolves is claimed despite a `problem` after MAX_FAILED_CHECKS, once the backoff of its last order has passed.
     """
     is_backoff_over = now >= max(row.orders, default=0) + order_backoff(row.attempts)
     if problem and not (resolves and row.failed_checks >= MAX_FAILED_CHECKS and is_backoff_over):

@@ -50,7 +50,7 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
     the registry does not answer, this host's build is used.
 
     Such a build may be copied from another host, unless the service has followed a registry so far. With `step.always`
-    the registry's image always wins.
+    the registry's image wins, provided that the registry answers.
 
     Raises EngineError; the codes `image-missing` and `outdated` mean that the image must be pulled first.
     """

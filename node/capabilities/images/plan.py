@@ -83,8 +83,8 @@ def pick_sources(
 ) -> list[tuple[Host, LocalImage]]:
     """Return the hosts from which `host` can fetch the image `reference`, each with its copy, in the order to try.
 
-    If `host` does not have the image yet, EngineError is raised in two cases: no responding host has the image, or the
-    image is for another CPU architecture.
+    If `host` already has the image, the list may be empty. Otherwise EngineError is raised in two cases: no responding
+    host has the image, or the image is for another CPU architecture.
     """
     held = [(key, image) for key, each in others.items() for image in each.images if image.reference == reference]
     if any(each.reference == reference for each in own.images):
@@ -107,7 +107,8 @@ def pick_spares(
 ) -> Iterator[tuple[LocalImage, Host]]:
     """Yield this host's images that need a second copy, each with the host that should fetch it.
 
-    These are the images chosen by `pick_protected` of which no other host has an up-to-date copy.
+    These are the images chosen by `pick_protected` of which no other host has an up-to-date copy. Nothing is yielded if
+    `others` has no active host with the same architecture and free disk space.
     """
     fitting = (state.hosts[key] for key, each in others.items() if each.architecture == own.architecture)
     spare = next((each for each in fitting if each.state == "active" and not each.disk_is_full), None)

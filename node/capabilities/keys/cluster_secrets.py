@@ -33,7 +33,8 @@ class ClusterSecrets:
     async def seal(self, text: str, purpose: str) -> SealedSecret:
         """Encrypt `text`; raise Unavailable if the shared key does not exist and cannot be created now.
 
-        `purpose` is a label that binds the ciphertext to its use: `open` must be given the same label.
+        Creating the key writes to the Raft log. `purpose` is a label that binds the ciphertext to its use: `open` must
+        be given the same label.
         """
         if not keys_of(state := self.replica.state, CLUSTER_WIDE):
             hosts = tuple(key_holders(state, CLUSTER_WIDE).values())

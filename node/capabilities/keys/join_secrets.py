@@ -64,7 +64,7 @@ class JoinSecrets:
     async def refresh(self, tokens: Collection[JoinToken]) -> None:
         """Load the missing secrets of `tokens` into the cache, decrypting them here or asking other hosts.
 
-        Returns within REPLY_TIMEOUT, even if some secrets are still missing.
+        Loads at most MAX_AT_ONCE, and returns within REPLY_TIMEOUT, even if some secrets are still missing.
         """
         due = [token for token in tokens if token.secret is not None and token.secret_hash not in self._known]
         with trio.move_on_after(REPLY_TIMEOUT):

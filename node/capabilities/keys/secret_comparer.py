@@ -59,7 +59,10 @@ class SecretComparer:
         return Part("secret comparer", handlers=COMPARE_SECRET.serve(self._handle_request))
 
     async def has_value(self, row: Secret, value: bytes) -> bool | None:
-        """Return whether the secret `row` equals `value`; None if no reachable host can decrypt it."""
+        """Return whether the secret `row` equals `value`; None if neither this host nor those asked can decrypt it.
+
+        The result is False for a secret whose value is lost.
+        """
         if row.secret is None:
             return False
         request = CompareSecretRequest(row.uuid, row.secret, sha256(value).digest())

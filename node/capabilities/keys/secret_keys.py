@@ -112,7 +112,8 @@ def command_for(state: State, duty: AnyKeyTask, seal_private: bytes, rng: Random
     """Do a duty's cryptography, and return the command that stores the result in the cluster state.
 
     Return None if the key could not be sealed to any of the receiving hosts. Raises AuthenticityError if this host
-    cannot decrypt the key that the duty needs.
+    cannot decrypt the key that the duty needs. When resealing, a single secret that this key does not decrypt raises
+    nothing: the command drops its value.
     """
     return finish(command_steps(state, duty, seal_private, rng))
 

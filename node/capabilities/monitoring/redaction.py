@@ -1,7 +1,7 @@
 """Redacts the state, logs and findings that go into a debug bundle. Pure.
 
-Everything here is an allow-list: a new field, log line or check shows no text until it is named here. Free text is
-never kept, since errors of Docker and of other servers quote user input.
+Everything here is an allow-list: a new field, log argument or failing check shows no text until it is named here. Free
+text is never kept, since errors of Docker and of other servers quote user input.
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -58,7 +58,10 @@ class HostUsageCache:
         return None if entry is None else entry.answer
 
     async def refresh(self, hosts: Collection[Host]) -> None:
-        """Fetch and cache the load of the `hosts` whose cache entry is missing or older than CACHE_TTL."""
+        """Fetch and cache the load of the `hosts` whose cache entry is missing or older than CACHE_TTL.
+
+        At most MAX_ASKED hosts are asked, oldest entries first. A host that does not answer keeps its old value.
+        """
         due = sorted((host for host in hosts if self._age(host) >= CACHE_TTL), key=self._age, reverse=True)
         if due:
             await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)

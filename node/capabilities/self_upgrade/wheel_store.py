@@ -54,7 +54,7 @@ class WheelStore:
             raise RefusedError("Conflict", f"the wheel cannot be saved in {self.folder}: {error.strerror}") from None
 
     async def complete(self, digest: str) -> Wheel:
-        """Verify the received file and return its metadata.
+        """Verify the received file, move it to `path(digest)` and return its metadata. A bad file is deleted.
 
         Raises:
             RefusedError: the file is not a Corral wheel with this digest.

@@ -240,7 +240,10 @@ class VolumeMover:
             raise StreamFailed(f"the copy on {name} has other files, owners or modes than the original")
 
     async def receive(self, request: ReceiveVolumes, stream: StreamEnd) -> Ended:
-        """Receive one copy pass of a move to this host, pulling missing images first; raises StreamFailed."""
+        """Receive one copy pass of a move to this host, pulling missing images first; raises StreamFailed.
+
+        If the move has `overwrites` set, volumes of the same names that it has not created here are deleted first.
+        """
         with trio.move_on_after(PROGRESS_EVERY):
             while request.move not in open_moves(self.replica.state.hosts) or request.move in self._working:
                 await trio.sleep(POLL_INTERVAL)

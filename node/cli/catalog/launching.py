@@ -70,8 +70,9 @@ class TemplateLaunch:
 def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool = False) -> None:
     """Show the plan, ask for confirmation, create or upgrade the stack, wait for it, and print the result.
 
-    `yes` skips the confirmation, and `dry_run` stops after the plan. `finish` also removes the old containers, which an
-    upgrade otherwise keeps for a rollback.
+    `yes` skips the confirmation. Without a terminal it is skipped too, unless a service has privileges on its host:
+    then `yes` is required. `dry_run` stops after the plan. `finish` also removes the old containers, which an upgrade
+    otherwise keeps for a rollback.
     """
     session, plan = launch.session, launch.send(dryRun="true")
     plan["warnings"] = [*launch.version["warnings"], *plan["warnings"]]

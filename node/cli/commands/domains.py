@@ -39,7 +39,8 @@ def _targets(session: ApiSession) -> list[Json]:
 def with_target_health(row: Json, targets: Sequence[Json]) -> Json:
     """Return `row`, the API's JSON for a domain, marked as degraded if any of the domain's targets is down.
 
-    `targets` has the status of every target (backend server) of the built-in load balancer.
+    `targets` has the status of every target (backend server) of the built-in load balancer. A domain that is neither
+    active nor degraded is returned unchanged.
     """
     own = [
         each for each in targets if each["serviceId"] == row["serviceId"] and each["target"].endswith(f":{row['port']}")

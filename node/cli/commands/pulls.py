@@ -74,7 +74,8 @@ def wait_for_pull(session: ApiSession, row: Json, *, sleep: Callable[[float], No
 def has_other_build(task: Json, service: Json) -> bool:
     """Return whether the finished pull `task` left any host with another build of the image than `service` runs.
 
-    Both arguments are the API's JSON. Builds are compared by digest or image id.
+    Both arguments are the API's JSON. Builds are compared by digest or image id. The result is False if the service
+    records no digest for the image.
     """
     runs = (service.get("imageDigests") or {}).get(task["image"])
     found = (task.get("imageDigests") or {}).items()

@@ -74,7 +74,8 @@ def _columns(session: ApiSession) -> list[Column]:
 def wait_for_moves(session: ApiSession, moves: Sequence[Json]) -> None:
     """Wait until the containers have moved. Raises CliError if some cannot move, and NotConverged on timeout.
 
-    `moves` are the API's entries for moves that have been requested, each with `containerId` and `name`.
+    `moves` are the API's entries for moves that have been requested, each with `containerId` and `name`. A container
+    counts as moved once it is stopping, being removed or gone; its replacement is not checked.
     """
     left, staying = {move["containerId"]: move for move in moves}, list[Json]()
 

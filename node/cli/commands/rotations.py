@@ -67,6 +67,7 @@ def follow_rotation(session: ApiSession, describe: Callable[[Json], Sequence[str
     """Wait for a rotation to finish while showing its progress, and return the API's final cluster resource.
 
     `describe` turns each polled cluster resource into progress lines. It returns no lines once the rotation is done.
+    With --no-wait, the first polled resource is returned, even if the rotation is not done.
     """
 
     def poll() -> PollResult[Json]:

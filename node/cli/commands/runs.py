@@ -111,8 +111,9 @@ def _domain_of(stack: str) -> str:
 def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
     """Return the API request body that creates a one-off container with the settings of `service`.
 
-    If the service has containers, the body requests the host of the first, where the image and the data already are.
-    `words`, if any, replace the service's command. `variables` are extra environment variables, as `NAME=VALUE`.
+    Ports, labels, health check, restart policy, network aliases and references to sidekicks are left out. If the
+    service has containers, the body requests the host of the first, where the image and the data already are. `words`,
+    if any, replace the service's command. `variables` are extra environment variables, as `NAME=VALUE`.
     """
     launch = service.row["launchConfig"]
     body = {name: value for name, value in launch.items() if name not in _SERVICE_ONLY_FIELDS and value is not None}
@@ -126,8 +127,9 @@ def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...],
 def run_container(session: ApiSession, body: Json, *, detach: bool, removes: bool, **given: str | None) -> int:
     """Create and start the container that the API request `body` describes, attach to it, and return its exit code.
 
-    With `detach`, print its name and return 0 once it has started. With `removes`, it is removed when it exits. `given`
-    must hold the options `name`, `entrypoint`, `workdir` and `user`, each None if it is not set.
+    With `detach`, print its name and return 0 once it has started. With `removes`, it is removed when it exits. After
+    an error or Ctrl-C it is stopped, or removed if `removes` is set or it never started. `given` must hold the options
+    `name`, `entrypoint`, `workdir` and `user`, each None if it is not set.
     """
     name = check_name(given["name"] or f"run-{secrets.token_hex(4)}", "container")
     if given["name"]:

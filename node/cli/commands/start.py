@@ -175,8 +175,9 @@ def start_member(
 ) -> None:
     """Run the daemon of a host that is already a member, saving any new address, peers or API TLS settings.
 
-    `creating` names the options on the command line that apply only to a new cluster, such as `--overlay`. If there are
-    any, CliError is raised. `peers` are the values of --peer: new addresses of other hosts.
+    `creating` names the options on the command line that apply only to a new cluster, such as `--overlay`. CliError is
+    raised if there are any, or if `host` has labels, or another name or port than `identity`. `peers` are the values of
+    --peer: new addresses of other hosts.
     """
     from msgspec.structs import replace
 

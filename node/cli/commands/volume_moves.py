@@ -100,7 +100,10 @@ def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
 
 
 def confirm_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool, yes: bool) -> None:
-    """Ask for confirmation unless all moves have already started. Raise CliError if one needs --overwrite."""
+    """Ask for confirmation, unless `yes` is set or all moves have already started.
+
+    Even with `yes`, raises CliError if a move would replace a volume on its target and `overwrite` is not set.
+    """
     if not overwrite and any(move["overwrites"] for move in moves):
         raise CliError("nothing was done", "the target has a volume of the same name", "--overwrite deletes that")
     if any("uuid" not in move for move in moves):
@@ -110,7 +113,8 @@ def confirm_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool
 def run_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) -> list[Json]:
     """Start the moves that have not started yet, wait for all of them, and return their final rows.
 
-    With `overwrite`, volumes of the same names on the target are deleted. Raises CliError if a move fails.
+    With `overwrite`, volumes of the same names on the target are deleted. Raises CliError if a move fails. With
+    --no-wait, the rows are returned at once, and may still be in progress.
     """
     uuids = []
     for move in moves:

@@ -90,7 +90,8 @@ def check_stack_variables(options: FileOptions, project: Project) -> None:
     """Raise CliError if a security-sensitive project interpolates variables that are stored in the cluster.
 
     A project is sensitive if it has a service with privileges on its host, a load balancer or an image build. A user
-    with the restricted role may have set the variables while the stack had no privileges.
+    with the restricted role may have set the variables while the stack had no privileges. --trust-stack-variables turns
+    the check off.
     """
     configs = [each.config for each in project.services.values()]
     guarded = [f"{name} has privileges on its host" for name in privileged_services(configs)]

@@ -43,7 +43,7 @@ class Job:
     """Names of the services whose jobs must finish before this job begins.
 
     One of those jobs also counts as finished if it waits only for its health checks, because these checks may not pass
-    until this job's service runs.
+    until this job's service runs. Jobs that only wait for each other, in a cycle, all begin together.
     """
     is_removal: bool = False
     """Whether the job removes its service, and so waits for the service to disappear."""

@@ -47,7 +47,10 @@ class Report:
         self._line("WARN", text)
 
     def progress(self, texts: Mapping[str, str]) -> None:
-        """Show the status of each pending service; `texts` is keyed by service name."""
+        """Show the status of each pending service; `texts` is keyed by service name.
+
+        Without a terminal, a status is printed only once it has stayed the same for STUCK_AFTER seconds.
+        """
         if isinstance(self._display, TerminalDisplay):
             lines = [f"  {name}: {text}" for name, text in texts.items()]
             more = len(lines) - MAX_PROGRESS_LINES

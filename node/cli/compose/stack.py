@@ -230,7 +230,7 @@ class RemoteStack:
 
     @cached_property
     def secrets(self) -> dict[str, Json]:
-        """The environment's secrets, by name."""
+        """The environment's secrets, by name. Fetched once, at first use; `put_secret` does not update them."""
         return {row["name"]: row for row in self.session.list("secret")}
 
     def has_value(self, secret: str, value: bytes | None) -> bool:

@@ -1,7 +1,7 @@
 """The joining host's side of a join: verify the cluster, run the checks of both sides, then ask to be admitted.
 
-Nothing is written before all checks have passed, so a refused join leaves no trace.  The token carries the digest of
-the cluster's CA; its secret is sent only over TLS, to a member with a certificate of that CA.
+Nothing is written before all checks have passed, so a failed check leaves no trace. The token carries the digest of the
+cluster's CA; its secret is sent only over TLS, to a member with a certificate of that CA.
 
 A member is a host that is already in the cluster. It sends probes (test messages) to the joining host's ports. The
 overlay is the container network between hosts. The identity is a host's id, certificates and keys.
@@ -81,7 +81,10 @@ NONCE_BYTES = 16
 
 
 class JoinRefusedError(Exception):
-    """The join is refused, and nothing was written.  `findings` are the results of all checks."""
+    """The join was refused or has failed; `findings` holds the related check results, if any.
+
+    If it fails after the checks, leftovers may already be removed, and the cluster may have admitted this host.
+    """
 
     def __init__(self, message: str, try_: str, findings: Sequence[Finding] = ()) -> None:
         super().__init__(message)
@@ -165,7 +168,8 @@ async def join_cluster(
     information, given `url`. `ask_version` returns the Docker engine's version, `say` shows check results to the user,
     and `now` returns Unix time in seconds.
 
-    Raises JoinRefusedError if the join fails. A failed check leaves everything as it was.
+    Raises JoinRefusedError if the join fails. A failed check leaves everything as it was. Once all checks have passed,
+    `joining.leftovers` are removed, even if the cluster then refuses this host.
     """
     try:
         token = parse_token(token_text)

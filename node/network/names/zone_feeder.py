@@ -190,7 +190,7 @@ class ZoneFeeder:
 
     @property
     def is_served(self) -> bool:
-        """Whether the DNS server is listening, and has accepted a zone since the daemon started."""
+        """Whether the DNS server listens, has accepted a zone from this daemon, and did not fail the latest round."""
         return self._zone is not None and not self._problem.failures and not self._problem.server
 
     @property
@@ -234,7 +234,10 @@ class ZoneFeeder:
         await trio.sleep(wait)
 
     async def stop_server(self) -> None:
-        """Stop the DNS server, since this host leaves the cluster."""
+        """End `run`, stop forwarding stable addresses, and stop the DNS server, since this host leaves the cluster.
+
+        A failure to stop the server is logged, not raised.
+        """
         # Otherwise the loop would start the server again.
         self._is_ending = True
         self._loop.cancel()

@@ -30,7 +30,8 @@ def has_lost_rules(root: Path = HOST_ROOT) -> bool:
 def has_rules(settings: dict[str, Any], run: Callable[[Sequence[str]], str | None]) -> bool:
     """Return whether the firewall has the rules that Docker's `settings` call for.
 
-    `run` executes a command, and returns its output, or None if it fails.
+    `run` executes a command, and returns its output, or None if it fails. An iptables chain that cannot be read counts
+    as complete, but an nftables table that cannot be read counts as missing.
     """
     if str(settings.get("iptables", True)).lower() == "false":
         return True

@@ -429,14 +429,18 @@ def _is_serving(row: Container, lost: frozenset[int]) -> bool:
 
 
 def serving_containers(rows: Iterable[Container], lost: frozenset[int]) -> list[Container]:
-    """Return the containers among `rows` that their shared name resolves to; `lost` holds ids of dead hosts."""
+    """Return the containers among `rows` that their shared name resolves to; `lost` holds ids of dead hosts.
+
+    These are the preferred containers (`is_preferred`) on live hosts or, if there are none, all that run there. A
+    paused container is left out, unless Corral has paused it, as for a backup.
+    """
     running = [row for row in rows if _is_serving(row, lost)]
     # Fall back to all running ones: a wrong health check or a full restart must not leave the name empty.
     return list(filter(is_preferred, running)) or running
 
 
 def is_preferred(row: Container) -> bool:
-    """Whether DNS prefers this container: it is healthy, and not about to stop or restart."""
+    """Whether DNS prefers this container: it runs, is healthy or unchecked, and is not about to stop or restart."""
     if not _is_serving(row, frozenset()) or row.seen.starts <= row.restarts_wanted:
         return False
     return container_health(row) in (None, "healthy")

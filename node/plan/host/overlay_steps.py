@@ -31,7 +31,7 @@ class LoadRules:
 
 
 class DropRules(msgspec.Struct, frozen=True):
-    """Remove the overlay's nftables table."""
+    """Remove the overlay's nftables table, and also the tables for stable addresses and for anti-spoofing."""
 
     why: str
     is_vital: ClassVar[bool] = False

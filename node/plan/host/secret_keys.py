@@ -111,7 +111,7 @@ def _index_steps(state: State) -> Steps[_Index]:
 
 
 def key_holders(state: State, environment_id: int) -> Mapping[NodeId, Host]:
-    """Return the hosts that hold, or should be given, the key of an environment."""
+    """Return the hosts that should have an environment's key, regardless of which hosts have a copy now."""
     living = [host for host in state.hosts.values() if host.removed is None]
     own = [host for host in living if host.environment_id == environment_id]
     return _key_holders_among(

@@ -29,7 +29,8 @@ WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own con
 def changed_topics(node: NodeId, before: State | None, state: State, changes: Sequence[Change]) -> frozenset[Topic]:
     """Return the topics to wake on `node` after `changes` have turned `before` (None if unknown) into `state`.
 
-    An empty `changes` means that the state was replaced as a whole, and gives WHOLE_STATE.
+    An empty `changes` means that the state was replaced as a whole, and gives WHOLE_STATE. If the changes affect only
+    descriptions or orchestrator messages, no topic of a row is returned.
     """
     if not changes:
         return WHOLE_STATE

@@ -96,7 +96,8 @@ class Planner:
     def is_at_rest(self, state: State, dead: Collection[NodeId], now: int) -> bool:
         """Whether the planner is idle until the state changes or a periodic pass is due.
 
-        It is never idle while a host is among `dead`, the nodes that gossip has declared dead.
+        It is never idle while a host is among `dead`, the nodes that gossip has declared dead. Nor is it idle while a
+        host has a Docker problem, or a drain that is not over.
         """
         if self._services or self._unplaced or self._stacks.held(now):
             return False
@@ -110,7 +111,7 @@ class Planner:
     def steps(self, state: State, view: ClusterView, now: int, rng: Random) -> Steps[Round]:
         """Plan one round, as a generator that yields to let other tasks run.
 
-        `now` is in milliseconds since the epoch.
+        `now` is in milliseconds since the epoch. While the cluster is paused after a restore, only `plan_hosts` runs.
         """
         if not (yield from self._follow(state)):
             return Round((), True)

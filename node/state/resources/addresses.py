@@ -72,7 +72,8 @@ def address_number(address: str) -> int:
 def next_address(subnet: str, after: str, used: Collection[str], *, has_pods: bool = False) -> str | None:
     """Return the first container address after `after` that is not `used`, or None if there is none.
 
-    The search wraps around at the end of the subnet. `has_pods` is as in `container_subnet`.
+    The search wraps around at the end of the subnet, and stops before it reaches `after` again. `has_pods` is as in
+    `container_subnet`.
     """
     parsed = container_subnet(subnet, has_pods=has_pods)
     start = (parsed.offset_of(after) or FIRST_CONTAINER_OFFSET) - FIRST_CONTAINER_OFFSET

@@ -71,7 +71,8 @@ class HostData(msgspec.Struct, frozen=True, kw_only=True):
 def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
     """Return the data that would be lost with a host, sorted by kind and name. Scans all containers.
 
-    Data left behind by removed containers is included. Data of containers with `corral.move=always` is not.
+    Data left behind by removed containers is included, except for the anonymous volumes of removed services. Shared
+    folders, folders that are only read, and the data of containers that `may_lose_data` are left out.
     """
     shared = shared_folders(state.settings)
     users: dict[tuple[DataKind, str, str], tuple[set[int], set[int]]] = {}
@@ -274,8 +275,10 @@ def why_old_stops_first(
 ) -> str | None:
     """Return why an upgrade must stop the `old` containers before it starts the `new`; None if it need not.
 
-    Two programs that write to the same files can destroy them, on shared storage too. `anonymous` holds the mount paths
-    of the old containers' anonymous volumes with data.
+    Two programs that write to the same files can destroy them, on shared storage too. It is enough that both versions
+    have a writable mount, even of different sources, or that `anonymous` is not empty. `anonymous` holds the mount
+    paths of the old containers' anonymous volumes with data. The result is always None if one of `new` has the label
+    `corral.start_first=always`.
     """
     if any(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new):
         return None

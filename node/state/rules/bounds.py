@@ -60,7 +60,8 @@ def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]]) ->
     """Raise RefusedError if `command` has made a row grow beyond BOUNDS.
 
     `changed` holds an (old, new) pair for each written row. A row that predates the limits may keep its size. Rollbacks
-    and the containers of services are exempt, since they only copy what such a row holds.
+    and the containers of services are exempt, since they only copy what such a row holds. Histories have their own
+    limits.
     """
     for old, new in () if isinstance(command, _RESTORING) else changed:
         if new is None or isinstance(new, History) or (isinstance(new, Container) and new.service_id is not None):

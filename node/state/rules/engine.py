@@ -64,7 +64,10 @@ def uses_cluster_dns(launch: LaunchConfig) -> bool:
 
 
 def check_for_engine(launch: LaunchConfig) -> None:
-    """Raise RefusedError if every Docker engine would reject the launch config."""
+    """Raise RefusedError if every Docker engine would reject the launch config.
+
+    A few values that Docker accepts are refused too, such as a `dns` entry that is not an IP address.
+    """
     _check_volumes(launch)
     _check_memory(launch)
     _check_names(launch)

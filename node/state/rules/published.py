@@ -96,7 +96,10 @@ def find_duplicate_port(ports: Iterable[PortSpec | PortBinding]) -> PortSpec | P
 
 
 def wanted_ports(launch: LaunchConfig) -> tuple[PortSpec, ...]:
-    """The ports to publish; none if the container has no network of its own."""
+    """The ports to publish; none if the container has no network of its own.
+
+    A load balancer listens on its public ports itself, so both `80:8080` and `80` become `80:80`.
+    """
     if launch.network_mode not in ("managed", "bridge"):
         return ()
     specs = tuple(parse_port(text) for text in launch.ports)
@@ -131,8 +134,8 @@ def check_dns_port(launch: LaunchConfig) -> None:
 def effective_binding(host: Host, port: PortBinding) -> PortBinding:
     """Return the binding that Docker should open for `port` on `host`.
 
-    Only a wildcard binding of port 53 changes. It would collide with Corral's DNS server, so it is narrowed to the
-    host's address. If that address is not local, as behind NAT, the host's first local address is used.
+    Only a binding of port 53 to "" or `0.0.0.0` changes. It would collide with Corral's DNS server, so it is narrowed
+    to the host's address. If that address is not local, as behind NAT, the host's first local address is used.
     """
     if port.public != DNS_PORT or port.bind not in _ANY_IPV4:
         return port
@@ -143,7 +146,10 @@ def effective_binding(host: Host, port: PortBinding) -> PortBinding:
 
 
 def has_address(host: Host, bind: str) -> bool:
-    """Whether a port can be bound to this address on `host`. True if the host's addresses are unknown."""
+    """Whether a port can be bound to this address on `host`. True if the host's addresses are unknown.
+
+    Also True for any IPv6 address, since hosts report only their IPv4 addresses.
+    """
     return (
         bind in ANY_ADDRESS
         or bind.startswith("127.")

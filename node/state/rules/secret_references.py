@@ -97,9 +97,10 @@ class Expander:
         self._chars_left = MAX_EXPANDED_CHARS
 
     def expand(self, text: str) -> str:
-        """Replace the references in `text` with their values.
+        """Replace the references in `text` with their values. A reference to an unknown name stays as it is.
 
-        Raises ValueError beyond MAX_EXPANDED_CHARS; the message contains no secret.
+        Raises ValueError once the values of all calls together exceed MAX_EXPANDED_CHARS; the message contains no
+        secret.
         """
         return REFERENCE.sub(self._value, text)
 

@@ -249,7 +249,8 @@ def set_password(txn: Txn, command: SetPassword) -> Done:
 def enable_local_auth(txn: Txn, command: EnableLocalAuth) -> Done:
     """Turn access control on, and replace the built-in administrator's name, login and password.
 
-    With `command.is_trial` the login is set up for testing, but authentication is not yet required.
+    That account is activated, and becomes the owner of every environment without one. With `command.is_trial` the login
+    is set up for testing, but authentication is not yet required.
     """
     check_free_name(command.name, "account")
     _check_login(txn, command.login, besides=ADMIN_ACCOUNT_ID)
@@ -321,7 +322,7 @@ def retire_provider(txn: Txn) -> None:
 
 @handles(EndSession)
 def end_session(txn: Txn, command: EndSession) -> Done:
-    """Revoke one session.
+    """Revoke one session, or all sessions of the account if there is no room to record it; see MAX_REVOKED_SESSIONS.
 
     The record stays for as long as there is room, since a wrong clock could make an expired session valid again.
     """

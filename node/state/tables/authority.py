@@ -27,7 +27,8 @@ MAX_PREVIOUS = 4
 def hosts_blocking_phase(rotation: CaRotation, hosts: Iterable[Host]) -> list[Host]:
     """Return the hosts that have yet to confirm the current phase.
 
-    The phase `drop` does not wait for a host that is down: it drops the old CA when it returns.
+    Hosts in `rotation.without` and placeholders of lost hosts are left out. The phase `drop` does not wait for a host
+    that is down: it drops the old CA when it returns.
     """
     if rotation.phase in ("asked", "done"):
         return []
@@ -62,7 +63,7 @@ def announce_ca(txn: Txn, command: AnnounceCa) -> Done:
 
 @handles(ReportCaStep)
 def report_ca_step(txn: Txn, command: ReportCaStep) -> Done:
-    """Record that a host has done its part of the current phase."""
+    """Record that a host has done its part of the current phase. If it was exempted, later phases wait for it again."""
     host, rotation = host_by_node(txn, command.node), txn.cluster.ca_rotation
     check_ca_step(txn, command.step)
     if rotation is None:

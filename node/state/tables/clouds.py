@@ -107,7 +107,10 @@ def claim_machine(txn: Txn, command: ClaimMachine) -> Done:
 
 @handles(ReportMachine)
 def report_machine(txn: Txn, command: ReportMachine) -> Done:
-    """Store a machine's new state and instance; refused if its state is no longer `command.before`."""
+    """Store a machine's new state and instance; refused if its state is no longer `command.before`.
+
+    With the state `removed`, the record is removed instead, along with its credentials.
+    """
     row = _live_machine(txn, command.id)
     if row.state != command.before:
         raise RefusedError("Conflict", f"{row.name} is {row.state} by now")

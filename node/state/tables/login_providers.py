@@ -92,7 +92,8 @@ def disable_provider(txn: Txn, command: DisableProvider) -> Done:
 def admit_person(txn: Txn, command: AdmitPerson) -> Done:
     """Record a login through the provider, creating the account if needed; refused if the user has no access.
 
-    With `command.sets_up`, the login is through the draft: it becomes active, and the user becomes an administrator.
+    With `command.sets_up`, the login is through the draft: it replaces the active provider, and access control is
+    turned on. The user becomes an administrator, and the owner of every environment without one.
     """
     provider = _provider(txn, command.provider_id, "draft" if command.sets_up else "active")
     row = find_external_account(txn, provider.realm, identity_key(command.identity)) or _new_account(
@@ -145,7 +146,10 @@ def _activate(txn: Txn, draft: LoginProvider, account: Account, seed: str) -> No
 
 @handles(ConfirmPerson)
 def confirm_person(txn: Txn, command: ConfirmPerson) -> Done:
-    """Store the result of revalidating a user with the provider, and revoke the sessions if it was negative."""
+    """Store the result of revalidating a user with the provider, and revoke the sessions if it was negative.
+
+    The result is ignored if a login or another revalidation was recorded after this one began.
+    """
     row, provider = txn.table(ExternalAccount).get(command.id), active_provider(txn)
     if (
         row is None

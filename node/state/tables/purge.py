@@ -20,7 +20,10 @@ def ended_at(row: Row) -> int | None:
 
 @handles(PurgeRows)
 def purge_rows(txn: Txn, command: PurgeRows) -> Done:
-    """Drop those of the given rows that have ended and that no row refers to; keep the others for later."""
+    """Drop those of the given rows that have ended and that no row refers to; keep the others for later.
+
+    Links to the dropped services are deleted too, and the event histories are pruned.
+    """
     wanted: dict[Table, list[int]] = {table: [] for table in CHILDREN_FIRST}
     for name, row_id in command.rows:
         table = next((table for table in CHILDREN_FIRST if table == name), None)

@@ -85,7 +85,8 @@ def remove_system_stack(txn: Txn, environment_id: int) -> None:
 def check_system_stack(txn: Txn, command: c.SingleCommand, written: Iterable[tuple[Any, Any]]) -> None:
     """Raise RefusedError if a user's command has changed the system stack. `written` holds (old, new) rows.
 
-    Restarting the stack's containers is allowed.
+    An existing container is protected only against a change of its name or launch config, and against a move. Updating
+    or removing an environment, removing a host and recovering etcd are exempt.
     """
     if command.SUBMITTED_BY == "user" and not isinstance(command, _EXEMPT_COMMANDS):
         for old, new in written:

@@ -63,7 +63,10 @@ class LinkRule(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def listeners_of(launch: LaunchConfig) -> tuple[BalancerListener, ...]:
-    """Return the listeners in `ports` and `expose`, one for each port: `80:8080` listens on 80 and sends to 8080."""
+    """Return the listeners in `ports` and `expose`, one for each port: `80:8080` listens on 80 and sends to 8080.
+
+    An entry with `/tcp` forwards plain TCP, and one without it HTTP. If entries share a port, the first counts.
+    """
     found: dict[int, BalancerListener] = {}
     for each in _listeners(launch):
         found.setdefault(each.port, each)

@@ -41,7 +41,10 @@ class OrderRun:
         self._may_be_issued = False
 
     def run(self) -> AcmeOutcome:
-        """Order the certificate, blocking until it is issued. A failure is returned in the outcome, not raised."""
+        """Order the certificate, blocking until it is issued. A failure is returned in the outcome, not raised.
+
+        If the ACME account does not exist yet, it is registered first, which accepts the server's terms of service.
+        """
         try:
             return AcmeOutcome(chain=self._fetch_chain())
         except Exception as error:  # The library lets errors of several others through.

@@ -69,7 +69,11 @@ def locate(
 
 
 def fold(found: Iterable[LocatedFinding]) -> list[Row]:
-    """Merge equal findings into one report row each, the worst first."""
+    """Merge similar findings into report rows, the worst first.
+
+    Findings that are `ok` are merged by check. Other findings about hosts are merged only if they are equal; those
+    about edges, if they have the same check and level and share an end.
+    """
     groups: dict[tuple[object, ...], list[LocatedFinding]] = defaultdict(list)
     for each in dict.fromkeys(found):
         finding, is_edge = each.finding, each.to is not None

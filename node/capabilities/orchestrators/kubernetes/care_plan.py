@@ -84,7 +84,8 @@ def is_dead(state: State, node: KubeObject, watch: LeaseWatch, now: float) -> bo
 def is_orphan(state: State, node: KubeObject) -> bool:
     """Return whether `node`, which matches no current host, is left over from a removed host.
 
-    Nodes that users have added under names of their own are never orphans.
+    If the state does not know its host at all, the Node is an orphan only while it is not Ready. Nodes that users have
+    added under names of their own are never orphans.
     """
     if (name := _NODE_NAME.fullmatch(node.metadata.name)) is None:
         return False

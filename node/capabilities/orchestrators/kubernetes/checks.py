@@ -36,7 +36,8 @@ def check_kubernetes(version: str, overlay_network: str, *, is_set_up: bool = Fa
     """Check whether this host can run Kubernetes `version`, such as `v1.34.3`.
 
     `overlay_network` is the CIDR of Corral's container network, which must not overlap the network of Services. With
-    `is_set_up`, skip the checks for free ports, since Kubernetes already holds them.
+    `is_set_up`, or if the file KUBELET_MARK exists, skip the checks for free ports, since Kubernetes already holds
+    them.
     """
     if IS_IMAGE:
         detail = "a node that runs from the container image cannot run a kubelet"

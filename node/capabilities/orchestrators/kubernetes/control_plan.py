@@ -191,7 +191,9 @@ def _plan_first_member(picture: ControlPlaneView) -> RecordHosts | None:
 def plan_upgrade(picture: ControlPlaneView, *, is_ready: bool) -> RecordHosts | None:
     """Return the change of the record that moves this host towards the wanted release, one host at a time.
 
-    `is_ready` says that the host's components run, and its apiserver is ready, with the release in its entry.
+    `is_ready` says that the host's components run, and its apiserver is ready, with the release in its entry. A ready
+    host with the wanted release goes from `voting` to `member`, also outside of upgrades. A host that is still `voting`
+    takes a new release without waiting for its turn.
     """
     entry = picture.entry(picture.me)
     if entry is None or entry.step not in VOTING:
@@ -241,9 +243,9 @@ MembershipAction = RecordHosts | AddLearner | ChangeEtcd | None
 def plan_members(picture: ControlPlaneView, members: Sequence[EtcdMember], unchanged_ms: int) -> MembershipAction:
     """Return the next membership change, on etcd's leader; `unchanged_ms` is the time since the record last changed.
 
-    The goal is three voters if three hosts are active or members already, and otherwise one. The record and the
-    addresses are corrected first. Then a learner or a silent voter is dealt with, and only then is a member added or
-    removed.
+    The goal is three voters if at least three hosts are members already or `spares`, and otherwise one. The record and
+    the addresses are corrected first. Then a learner or a silent voter is dealt with, and only then is a member added
+    or removed.
     """
     pairs = [(each, _entry_of(picture, each)) for each in members]
     if not any(entry and entry.host_id == picture.me for _, entry in pairs):

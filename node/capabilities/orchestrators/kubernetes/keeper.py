@@ -34,7 +34,10 @@ class KubernetesKeeper:
         )
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
-        """Reconcile certificates, kubelet, control plane and API objects once, and return this host's status."""
+        """Reconcile certificates, kubelet, control plane and API objects once, and return this host's status.
+
+        This also takes etcd's daily snapshot when it is due.
+        """
         if not self._worker.is_set_up and (await self._outside.engine.version()).version == "memory":
             raise OrchestratorError("a node with `--engine memory` runs no Kubernetes: start it with Docker")
         version, overlay = release_of(state, host.environment_id).version, state.cluster.overlay_network

@@ -70,7 +70,8 @@ class HostProgram:
         """Ensure that the program runs; restart it if its executable, options or `inputs` have changed.
 
         `options` are command-line arguments. `inputs` are any other data whose change needs a restart, such as the
-        contents of configuration files; they are not passed to the program.
+        contents of configuration files; they are not passed to the program. A program that has exited is left down
+        until RESTART_DELAY after its last start. Each call also rotates a log that exceeds MAX_LOG_BYTES.
         """
         program, stamp_file = shutil.which(self.name) or self.name, self.folder / f"{self.name}.started"
         argv = [program, f"--config={self.settings}", *options]
@@ -198,7 +199,10 @@ def find_processes(word: str) -> Iterator[int]:
 
 
 def terminate_processes(pids: Sequence[int]) -> None:
-    """Send SIGTERM, then SIGKILL after STOP_TIMEOUT, and wait for the processes to exit."""
+    """Send SIGTERM, then SIGKILL after STOP_TIMEOUT, and wait for the processes to exit.
+
+    Returns without an error if some are still there STOP_TIMEOUT after the SIGKILL.
+    """
     for how in (signal.SIGTERM, signal.SIGKILL):
         for pid in pids:
             with suppress(ProcessLookupError):

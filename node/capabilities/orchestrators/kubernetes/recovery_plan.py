@@ -85,8 +85,8 @@ def is_snapshot_due(names: Sequence[str], now: int, epoch: int) -> bool:
 def surplus_snapshots(names: Sequence[str], new: str) -> set[str]:
     """Return which of the snapshots `names` to delete. `new`, the snapshot just taken, is always kept.
 
-    The first snapshot of each recent day is kept too, so that many backups after a mistake do not push out the state
-    before it.
+    The KEPT_NEWEST newest snapshots are kept too. So is the first of each recent day, so that many backups after a
+    mistake do not push out the state before it.
     """
     ordered = sorted(names, reverse=True)
     first_of_day = {name[:8]: name for name in ordered}
@@ -99,7 +99,8 @@ def plan_etcd_recovery(
     """Choose the host and the data from which etcd is restored.
 
     `hosts` are the environment's, `reports` their responses by id, and `held` the holders of snapshots by name. `named`
-    is the snapshot that the user requested, if any.
+    is the snapshot that the user requested, or empty. Without one, a surviving member's data is preferred to the newest
+    snapshot, and the recovery is refused while etcd has a leader.
     """
     snapshots = {name: held[name] for name in sorted(held, reverse=True) if taken_at(name) is not None}
     steps, responding = (

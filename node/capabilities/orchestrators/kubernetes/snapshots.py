@@ -175,7 +175,8 @@ async def read_snapshot(ask: Ask, holder: Host, uuid: str, name: str, max_bytes:
 async def gather_snapshots(state: State, ask: Ask) -> tuple[dict[str, tuple[str, bytes]], tuple[str, ...]]:
     """Take and download a snapshot of each control plane, for a backup.
 
-    Returns (name, content) by uuid, and a message for each control plane whose snapshot could not be obtained.
+    Returns (name, content) by uuid, and a message for each control plane whose snapshot could not be obtained, unless
+    that control plane is still being founded.
     """
     found, missing = dict[str, tuple[str, bytes]](), []
     deadline = trio.current_time() + BACKUP_TIMEOUT

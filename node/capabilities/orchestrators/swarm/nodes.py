@@ -1,8 +1,8 @@
 """Planner for a swarm's nodes: promotions, demotions, labels, availability and removals.
 
-Roles change one at a time, and only if the managers that are reachable now remain a majority. A dead manager is
-therefore demoted before another node is promoted. The manager of a removed host is demoted first too, since it may
-leave the swarm at any moment. Nodes unknown to Corral are counted, but never changed.
+Roles change one at a time, and only if the managers that are reachable now remain a majority (except from one manager
+to two). A dead manager is therefore demoted before another node is promoted. The manager of a removed host is demoted
+first too, since it may leave the swarm at any moment. Nodes unknown to Corral are counted, but never changed.
 """
 
 import json

@@ -72,7 +72,8 @@ def why_unit_pinned(jobs: AwaitedJobs, service: Service | None, unit: Collection
     """Return why a unit must stay on a host that is being drained, or None if it can be replaced elsewhere.
 
     Besides the reasons of `why_pinned`, a unit stays if it is standalone (`service` is None), is a job that would start
-    over, awaits an upgrade, or would write to shared storage at the same time as its replacement.
+    over, awaits an upgrade, or is its service's only unit and would write to shared storage at the same time as its
+    replacement.
     """
     if service is None:
         return "it belongs to no service, which would start another one"

@@ -146,7 +146,10 @@ def _needed_for(state: State, command: AnyCommand) -> Sequence[tuple[SingleComma
 def commands_within_quota(
     usage: QuotaUsage, state: State, commands: Iterable[SingleCommand], quotas: Quotas = DEFAULT_QUOTAS
 ) -> tuple[SingleCommand, ...]:
-    """Return the commands that fit the quotas; planners retry the others once something is removed."""
+    """Return the commands that fit the quotas; planners retry the others once something is removed.
+
+    Each accepted command counts against the later ones, but no reservation remains after the call.
+    """
     usage.catch_up()
     name = usage.begin_reservation("")
     chosen = []

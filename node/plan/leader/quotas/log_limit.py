@@ -93,7 +93,8 @@ class LogLimit:
     def note_failed(self, error: str) -> None:
         """Record that a snapshot failed for a reason other than disk space, which probably affects every host.
 
-        `error` is the exception's type name, since its message may contain a secret.
+        `error` is the exception's type name, since its message may contain a secret. This resets `retry_in` and lifts
+        the cap that `note_no_room` has set.
         """
         self.note_made()
         self.why, self.advice = f"it fails with {error}", "report it with this host's log, and upgrade the hosts"

@@ -308,7 +308,7 @@ def growth_of_row(table: Table, row: Any) -> Growth:
 
 
 def share_of(row: Any) -> int:
-    """Return the number of the environment or account that a row belongs to."""
+    """Return the number of the environment or account that a row belongs to; 0 for a cluster-wide row."""
     match row:
         case Environment() | Account() | ExternalAccount():
             return row.id

@@ -13,15 +13,16 @@ from node.state.units import launches_of
 def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:
     """Plan the removal of a global service's misplaced containers, and work out how many containers it needs.
 
-    `rows` are the service's containers. Removals are added to `plan` for duplicates on a host, and for containers on
-    hosts that the service's host rules now exclude. Nothing is created.
+    `rows` are the service's containers. Removals are added to `plan` for duplicates on a host (except during an
+    upgrade), and for containers on hosts that the service's host rules now exclude. Nothing is created.
 
     Return the number of hosts that should run a container, and the containers that count toward that number. The caller
     scales the service to that number.
 
-    Containers on hosts that are down, or drained past their deadline, do not count, since they return with their host.
-    A deactivated host keeps its container but gets no new one. The same holds for a host that fails a container
-    affinity rule, since the other containers come and go.
+    Containers on hosts that are lost (`PlanBuilder.is_lost`), or drained past their deadline, do not count, since they
+    return with their host. A finishing upgrade or a rollback still removes or starts them here. A deactivated host
+    keeps its container but gets no new one. The same holds for a host that fails a container affinity rule, since the
+    other containers come and go.
     """
     host_rules, container_rules = _rules_of(plan, service)
 

@@ -18,8 +18,9 @@ from node.state.jobs import is_finished_job
 def reschedule_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
     """Add commands to `plan` that remove the service's containers (`rows`) from hosts that cannot run them.
 
-    Normal scaling then creates the replacements. A container stays if it is pinned to its host or no other host fits.
-    Return when to plan again if a removal had to be postponed, otherwise None.
+    Normal scaling then creates the replacements. A container stays if it is stopped, `why_unit_waits` gives a reason,
+    only its host's daemon is down, or no other host fits. Return when to plan again if a removal had to be postponed,
+    otherwise None.
     """
     _give_up_hostless(plan, rows)
     lost = [row for row in rows if row.host_id is not None and _is_unavailable(plan, plan.state.hosts[row.host_id])]

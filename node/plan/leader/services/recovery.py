@@ -24,7 +24,8 @@ def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Contai
     """Add commands to `plan` that remove unhealthy containers, which normal scaling then replaces.
 
     `rows` are the service's containers, oldest first. A container that is pinned to its host, for example by its data,
-    is restarted instead. Return "next plan" if a back-off has postponed a replacement, otherwise None.
+    is restarted instead. Return "next plan" if a back-off has postponed a replacement, otherwise None. Nothing is done
+    unless the service is in one of STEADY_STATES.
     """
     if service.state not in STEADY_STATES:
         return None

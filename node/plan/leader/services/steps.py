@@ -33,7 +33,7 @@ Requeue = Literal["change", "room", "stack", "next plan"]
 - "change": the service or its hosts change.
 - "room": resources are freed in its environment.
 - "stack": any service or container of its stack changes.
-- "next plan": none is needed, for example because the current plan has commands for it or was full.
+- "next plan": the next plan begins; for example if this plan has commands for it or was full.
 """
 
 
@@ -111,7 +111,7 @@ class ScaleStatus(msgspec.Struct, frozen=True):
     problem: str | None
     """Why missing containers could not be added."""
     has_started: bool
-    """Whether all containers are running or have completed, healthy or not."""
+    """Whether all containers are running (healthy or not), completed or stopped on purpose; false if `is_lacking`."""
     has_settled: bool
     """Whether `is_lacking` is false and the function `has_settled` holds for every unit."""
 
@@ -173,7 +173,10 @@ def set_status(
 
 
 def has_settled(plan: PlanBuilder, row: Container) -> bool:
-    """Whether a container and its sidekicks are each running and healthy, completed, or stopped on purpose."""
+    """Whether a container and its sidekicks are each running and healthy, completed, or stopped on purpose.
+
+    If the container's host is lost (`PlanBuilder.is_lost`), this is true only for a finished job.
+    """
     if plan.is_lost(row):
         return is_finished_job(row)
     return all(map(_part_has_settled, plan.allocations.unit_of(row)))
@@ -198,7 +201,10 @@ def is_reachable(plan: PlanBuilder, row: Container) -> bool:
 
 
 def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
-    """Return the first reason why a service is not ready: errors, then hosts that are down, then pulls."""
+    """Return the first reason why one of the units `rows` has not settled, or None if no reason is known.
+
+    The order is: drains and operations on volumes, errors, unreachable hosts, other messages such as pulls, health.
+    """
     lacking = [row for row in rows if not has_settled(plan, row)]
     parts = [part for row in lacking for part in plan.allocations.unit_of(row)]
     waiting = [part for part in parts if plan.is_lost(part) or not _part_has_settled(part)]
