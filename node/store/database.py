@@ -4,6 +4,7 @@ It uses WAL mode with synchronous=FULL: each commit is one fsync, and SQLite dis
 Unused pages can be released (auto_vacuum), and the write-ahead log shrinks again after a large transaction.
 """
 
+import os
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -12,6 +13,7 @@ from struct import error as StructError
 from typing import Any
 
 from node.store.errors import CorruptStoreError, StoreFailedError
+from node.store.files import sync_file
 from protocol.errors import ProtocolError
 
 WAL_LIMIT_BYTES = 8 * 1024 * 1024
@@ -29,6 +31,7 @@ class Database:
         self.path = path
         self.is_full = False
         """Whether the last StoreFailedError only means that the disk is full."""
+        self._descriptor: int | None = None
         try:
             self._sqlite = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
         except sqlite3.OperationalError as error:
@@ -56,6 +59,22 @@ class Database:
         """Close the file; every finished transaction is already in it."""
         with suppress(sqlite3.Error):
             self._sqlite.close()
+        descriptor, self._descriptor = self._descriptor, None
+        if descriptor is not None:
+            os.close(descriptor)
+
+    def flush(self) -> None:
+        """Make durable what any process has written to the file and its write-ahead log.  Raises OSError.
+
+        The descriptor stays open as long as the connection. Closing it would drop SQLite's POSIX locks on the file, and
+        another program that opens the database would then delete the write-ahead log that is still in use ("How To
+        Corrupt An SQLite Database File", 2.2).
+        """
+        if self._descriptor is None:
+            self._descriptor = os.open(self.path, os.O_RDONLY)
+        os.fsync(self._descriptor)
+        with suppress(FileNotFoundError):
+            sync_file(self.path.with_name(f"{self.path.name}-wal"))
 
     def execute(self, statement: str, values: Iterable[Any] = ()) -> sqlite3.Cursor:
         return self._sqlite.execute(statement, tuple(values))

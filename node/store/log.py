@@ -18,7 +18,7 @@ from node.runtime.failpoints import failpoint
 from node.store import records
 from node.store.database import Database
 from node.store.errors import CorruptStoreError, DiskSpaceError, OldDataError, StoreFailedError
-from node.store.files import sync_directory, sync_file
+from node.store.files import sync_directory
 from node.store.mark import WriteCounterFile
 from node.store.records import FORMAT_VERSION, Position, SnapshotRecord
 from node.store.replacing import (
@@ -107,7 +107,7 @@ class LogStore:
             self._open_again()
         with self._guarded() as database:
             loaded = self._load(database)
-            self._flush()
+            self._flush(database)
             return loaded
 
     def load_snapshot(self) -> Snapshot | None:
@@ -297,12 +297,10 @@ class LogStore:
             raise CorruptStoreError(self.path, f"log entry {after + 1}", "it is missing")
         return SavedState(hard, stored.meta if stored else None, entries), position.committed
 
-    def _flush(self) -> None:
+    def _flush(self, database: Database) -> None:
         """Flush what was read: a daemon that was killed may have left it in the system's cache only."""
         try:
-            for path in (self.path, self.path.with_name(f"{self.path.name}-wal")):
-                if path.exists():
-                    sync_file(path)
+            database.flush()
         except OSError as error:
             raise StoreFailedError(self.path, error.strerror or str(error)) from error
         if self._mark is not None and self._mark.read() != self._position.writes:

@@ -1,6 +1,8 @@
 """The log store keeps what it promised, and names what is damaged."""
 
 import sqlite3
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -183,3 +185,19 @@ def test_opening_and_reading_a_file_writes_nothing(tmp_path: Path) -> None:
     store.load_snapshot()
     store.close()
     assert path.read_bytes() == before
+
+
+@pytest.mark.tier(2)
+def test_program_that_looks_into_the_file_does_not_take_the_write_ahead_log_away(tmp_path: Path) -> None:
+    def count_from_outside() -> int:
+        query = "db = sqlite3.connect('state.db'); print(len(list(db.iterdump()))); db.close()"
+        return int(subprocess.check_output([sys.executable, "-c", f"import sqlite3; {query}"], cwd=tmp_path))
+
+    store = LogStore(tmp_path / "state.db")
+    store.load()
+    store.write(output(entry(1)), Index(0))
+    before = count_from_outside()
+    store.write(output(entry(2)), Index(0))
+    assert (tmp_path / "state.db-wal").exists()
+    assert count_from_outside() == before + 1
+    store.close()
