@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from node.model import Certificate, RegistryCredential, Secret, State
+from node.model import BackupRepository, Certificate, RegistryCredential, Secret, State
 from node.state.host_removal import summarize_data
 from protocol.ids import NodeId
 from protocol.raft.messages import MAX_INT64, MAX_VOTERS
@@ -162,10 +162,11 @@ def describe_recovery(before: State, after: State, survey: Survey, founder: Node
 
 def _user_secrets(state: State) -> set[str]:
     """Return the names of the readable secrets that users entered; hosts regenerate the others."""
-    rows: list[tuple[str, Secret | Certificate | RegistryCredential]] = [
+    rows: list[tuple[str, Secret | Certificate | RegistryCredential | BackupRepository]] = [
         *((f"secret {row.name}", row) for row in state.secrets.values()),
         *((f"certificate {row.name}", row) for row in state.certificates.values()),
         *((f"registry login {row.username} (1c{row.id})", row) for row in state.registry_credentials.values()),
+        *(("the password of the backup repository", row) for row in state.backup_repositories.values()),
     ]
     kept = ((what, row) for what, row in rows if row.removed is None and row.secret is not None)
     return {f"{what} of {state.environments[row.environment_id].name}" for what, row in kept}

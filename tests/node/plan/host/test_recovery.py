@@ -7,7 +7,15 @@ import pytest
 from msgspec.structs import replace
 
 from node.commands import ReportOrchestrator, UpdateEnvironment
-from node.model import DEFAULT_ENVIRONMENT_ID, EnvironmentKey, OrchestratorStatus, SealedSecret, Secret, State
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    BackupRepository,
+    EnvironmentKey,
+    OrchestratorStatus,
+    SealedSecret,
+    Secret,
+    State,
+)
 from node.plan.host.recovery import LogReport, describe_recovery, host_names, pick_founder, why_no_recovery
 from node.state.recovery import MAX_GIVEN_UP, recovered_state
 from protocol.ids import Index, NodeId
@@ -88,3 +96,12 @@ def test_state_remembers_only_the_latest_hosts_that_were_given_up() -> None:
         state = recovered_state(state, H1, Index(number), (node_id(number),), 1, Random(1))
     assert state.cluster.recovery is not None
     assert list(state.cluster.recovery.given_up) == [node_id(number) for number in range(4, MAX_GIVEN_UP + 4)]
+
+
+def test_plan_names_the_lost_password_without_which_no_backup_can_be_read() -> None:
+    where: dict[str, Any] = {"created": 0, "environment_id": DEFAULT_ENVIRONMENT_ID}
+    repository = BackupRepository(id=1, uuid="r", location="/backups", secret=SealedSecret(1, b"box"), **where)
+    before = replace(with_secret(1, 2), secrets={}, backup_repositories={1: repository})
+    after = recovered_state(before, H3, Index(99), (H1, H2), 1, Random(1))
+    plan = describe_recovery(before, after, {H3: report()}, H3, 0)
+    assert plan.lost_secrets == ("the password of the backup repository of Default",)
