@@ -105,7 +105,8 @@ class OverlayLoop:
             if failures == REMOVE_ROUNDS:
                 break
             await trio.sleep(RETRY_AFTER)
-        await self.overlay.apply(None)
+        if left := (await self.overlay.apply(None)).failures:
+            raise EngineError("failed", f"the overlay is not removed completely: {'; '.join(left)}")
         if failures == REMOVE_ROUNDS:
             what = f"the Docker network {NETWORK_NAME} is still here: {self.problem}"
             raise EngineError("failed", f"{what}; `docker network rm {NETWORK_NAME}`")

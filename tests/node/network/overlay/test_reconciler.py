@@ -159,3 +159,9 @@ async def test_network_that_cannot_be_removed_is_named_and_all_else_goes(autojum
             await loop.remove()
         assert overlay.applied[-1] is None
         await loop.remove()
+
+
+async def test_removal_fails_if_a_step_of_it_has_failed(autojump_clock: MockClock) -> None:
+    async with running_loop(MemoryEngine(now_ms), IncompleteOverlay(bare_host())) as loop:
+        with pytest.raises(EngineError, match="not removed completely: corral-wg"):
+            await loop.remove()
