@@ -210,7 +210,8 @@ def label(session: ApiSession, host: str, changes: tuple[str, ...]) -> None:
 def _act(session: ApiSession, hosts: Sequence[str], action: str, done: str) -> None:
     found = session.find_all("host", hosts)
     for each in found:
-        if action in (each.row.get("actions") or {}):
+        # An action that the user's role hides is sent too, so that the API says why it is refused.
+        if action in (each.row.get("actions") or {}) or (each.row["state"] == "active") != (action == "activate"):
             session.act("host", each.id, action)
         else:
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")

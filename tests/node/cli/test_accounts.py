@@ -145,6 +145,12 @@ def test_own_password_is_changed_with_the_old_one_and_anothers_by_root(
     log_in(people, "alice", config, "set by root")
 
 
+def test_host_action_that_the_role_forbids_is_no_success(people: People, served: Served, config: Path) -> None:
+    people("env", "add-member", "1a5", "alice", "--role", "readonly", "--socket", str(served.socket))
+    log_in(people, "alice", config)
+    assert "your role" in people("host", "deactivate", "h2", "--env", "1a5", code=1)
+
+
 def test_membership_is_given_changed_and_taken(people: People, served: Served) -> None:
     root = ("--socket", str(served.socket))
 
