@@ -222,12 +222,15 @@ def _warn_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
 
 
 def fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
-    """Fetch the service `found` after its upgrade has ended, and raise CliError if it was rolled back."""
+    """Fetch the service `found` after its upgrade, and raise CliError if it was rolled back or canceled."""
     row = session.client.get(session.path("service", found.id))
+    name = found.names[0]
     if is_rolled_back(row):
-        name = found.names[0]
         try_ = f"`node service history {name}` shows what was tried; fix it and upgrade again"
         raise CliError(f"{name} runs its old containers again", message_of(row) or "the upgrade was rolled back", try_)
+    if row["state"] == "canceled-upgrade":
+        try_ = f"`node service continue {name}`, or `node service rollback {name}`"
+        raise CliError(f"the upgrade of {name} was canceled", None, try_)
 
 
 def _print_next_steps(session: ApiSession, name: str) -> None:
@@ -290,6 +293,7 @@ def replace(
     if cleanup:
         _remove_replaced(session, found)
     elif session.settings.wait:
+        fail_if_rolled_back(session, found)
         name = found.names[0]
         session.note(f"next: `node service finish {name}`, then `node service rm {name}` removes the old service")
         session.note(f"  or: `node service rollback {name}` rolls back to it")
@@ -446,6 +450,8 @@ def rollback(
     }
     call_action(session, found, "upgrade", {"inServiceStrategy": strategy})
     wait_for(session, [_goal(found)])
+    if session.settings.wait:
+        fail_if_rolled_back(session, found)
     _print_next_steps(session, name)
     session.printer.one(found.row, f"{outcome_verb(session, 'upgraded')} {name} to version {number}")
 

@@ -214,6 +214,8 @@ class Deployment:
             yield
         if "upgrade" in steps and is_rolled_back(stack.require(name)):
             raise CliError("the upgrade was rolled back", clean(message_of(stack.require(name))))
+        if "upgrade" in steps and stack.require(name)["state"] == "canceled-upgrade":
+            raise CliError("the upgrade was canceled", try_="run this again, or with --rollback")
         if "confirm" in steps:
             yield from self._action_steps(name, "finishupgrade")
         if "start" in steps:

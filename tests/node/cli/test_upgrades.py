@@ -11,7 +11,7 @@ from node.api.definitions.launch import NEWER_FIELDS
 from node.cli.finding import find_running
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
-from node.commands import ReportPull
+from node.commands import Batch, CancelUpgrade, ReportPull, RollBackUpgrade
 from node.model import ImageBuild, VolumeOptions
 from tests.fakes.states import launch, resolved
 from tests.node.capabilities.images.test_builds import V1, V2
@@ -201,3 +201,20 @@ def test_name_of_two_containers_shows_the_one_that_runs_and_removes_neither(type
     with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session:
         assert find_running(session, "web_nginx_1").row["state"] == "running"
     assert "use the id" in typed("container", "rm", "web_nginx_1", "--yes").err
+
+
+@pytest.mark.parametrize(
+    "line", ["upgrade web/nginx nginx:1.11", "rollback web/nginx --to 1 --yes", "replace web/nginx web/v2"]
+)
+@pytest.mark.parametrize(("other", "why"), [(RollBackUpgrade, "rolled back"), (CancelUpgrade, "canceled")])
+def test_upgrade_that_another_user_ends_at_once_is_no_success(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch, line: str, other: type[CancelUpgrade], why: str
+) -> None:
+    served.replica.round_ms = 1000
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    typed("service", "upgrade", "web/nginx", "nginx:1.9", "--finish", *QUICK)
+    typed("service", "create", "web/v2", "nginx:1.10", "--scale", "0")
+    submit = served.replica.submit
+    monkeypatch.setattr(served.replica, "submit", lambda command: submit(Batch(commands=(command, other(id=1)))))
+    result = typed("service", *line.split(), *QUICK)
+    assert (result.code, result.out, why in result.err) == (1, "", True)
