@@ -153,7 +153,7 @@ SNAPSHOT_LIST_INPUT = Definition(
 )
 _SNAPSHOTS = (
     f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`, and "
-    "`isTorn` if snapshots of the backup's other volumes are missing"
+    "`isTorn` if its backup has not finished"
 )
 SNAPSHOT_LIST = Definition(
     id="snapshotList",

@@ -47,8 +47,8 @@ def _describe_snapshot(snapshot: Json) -> str:
 def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
     """Return a volume's latest snapshot, preferring those of this environment.
 
-    If several hosts have a volume of this name, only snapshots from the same host count. Torn ones never do: they do
-    not fit the latest snapshots of the service's other volumes.
+    If several hosts have a volume of this name, only snapshots from the same host count. Torn ones never do: their
+    backup has not finished.
     """
     snapshots = [each for each in snapshots if not each.get("isTorn")]
     title, host = volume["volume"], volume["host"]

@@ -2,7 +2,8 @@
 
 Unless its mode is `live`, a backup has two passes. The *precopy* runs beside the containers, and its snapshot is only
 temporary. Then the containers are paused or stopped while restic reads what has changed, so the snapshots are
-crash-consistent: they show all volumes as a power failure would have left them.
+crash-consistent: they show all volumes as a power failure would have left them. In every mode, the snapshots count only
+once the backup has added its commit marker (node.capabilities.volumes.plan.snapshots).
 """
 
 import os
@@ -27,7 +28,7 @@ from node.capabilities.volumes.backups.restic import (
     read_listing,
 )
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
-from node.capabilities.volumes.plan.snapshots import TAG, group_tag, read_tags, tag_of
+from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
@@ -51,7 +52,7 @@ PRECOPY = "corral-precopy"
 FLUSHED = "flushed"
 """The restic tag of snapshots whose file times are reliable enough to skip files; see `change_tracking`."""
 MAX_FORGOTTEN = 1000
-"""Most precopies that one backup removes."""
+"""Most snapshot ids in one call of `restic forget`."""
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
 SCHEDULED, PARTIAL = "scheduled", "incomplete"
@@ -82,11 +83,29 @@ def _read_line(line: bytes) -> _ResticLine:
     return _ResticLine()
 
 
-def _read_earlier_snapshots(listing: bytes) -> tuple[dict[str, str], list[str]]:
-    """Split the output of `restic snapshots`, oldest first, into the last snapshot of each volume and the precopies."""
-    snapshots = read_listing(listing)
-    latest = {read_tags(each.tags).get("volume", ""): each.id for each in snapshots if FLUSHED in each.tags}
-    return latest, [each.id for each in snapshots if PRECOPY in each.tags]
+class _EarlierSnapshots(msgspec.Struct):
+    """The ids of this host's snapshots that a new backup builds on or removes."""
+
+    parents: dict[str, str] = {}
+    """The latest FLUSHED snapshot, by volume title."""
+    temporary: list[str] = []
+    """Precopies, and commit markers whose snapshots are all gone."""
+    torn: dict[str, list[str]] = {}
+    """The torn snapshots of scheduled backups, by volume title."""
+
+
+def _read_earlier_snapshots(listing: bytes) -> _EarlierSnapshots:
+    """Classify the output of `restic snapshots`, which has the oldest first."""
+    snapshots, found = {each.id: read_tags(each.tags) for each in read_listing(listing)}, _EarlierSnapshots()
+    uncommitted, backups = uncommitted_backups(snapshots.values()), {each.get("backup") for each in snapshots.values()}
+    for snapshot, tags in snapshots.items():
+        if FLUSHED in tags:
+            found.parents[tags.get("volume", "")] = snapshot
+        if PRECOPY in tags or ("commits" in tags and tags["commits"] not in backups):
+            found.temporary.append(snapshot)
+        if tags.get("backup") in uncommitted and tags.keys() & {SCHEDULED, PARTIAL}:
+            found.torn.setdefault(tags.get("volume", ""), []).append(snapshot)
+    return found
 
 
 def _based_on(parent: str | None) -> tuple[str, ...]:
@@ -128,6 +147,9 @@ class VolumeTaskRun:
     progress: str = ""
     """A description of the current step, for the caller to poll."""
     _results: list[str] = field(default_factory=list)
+    _earlier: _EarlierSnapshots = field(default_factory=_EarlierSnapshots)
+    _attempt: int = 0
+    """How often the containers were paused or stopped in vain."""
     _optional_step: trio.CancelScope = field(default_factory=trio.CancelScope)
     """The scope of the latest step that `give_way` may end."""
 
@@ -148,35 +170,50 @@ class VolumeTaskRun:
 
     async def _back_up(self) -> None:
         places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}
-        parents, precopies = await self._find_earlier_snapshots()
+        await self._find_earlier_snapshots()
         if self.task.command:
             await self._run_command()
         if self.task.mode == "live":
             series = {volume: await self._save(volume, place) for volume, place in places.items()}
         else:
-            since = await self.offload(flush, places.values())
+            since, parents = await self.offload(flush, places.values()), self._earlier.parents
             for volume, place in places.items():
                 if snapshot := await self._precopy(volume, place, parents.get(volume.title)):
                     parents[volume.title] = snapshot
-                    precopies.append(snapshot)
+                    self._earlier.temporary.append(snapshot)
             await self._save_quiesced(places, parents, since)
             series = dict.fromkeys(places, SCHEDULED)
+        await self._commit()
         with trio.CancelScope() as self._optional_step:
-            await self._forget_precopies(precopies)
+            await self._forget_temporary()
             for volume, tag in series.items() if self.task.keep else ():
                 await self._forget_old(volume, tag)
 
-    async def _find_earlier_snapshots(self) -> tuple[dict[str, str], list[str]]:
-        """Return this host's latest FLUSHED snapshot by volume title, and its leftover precopies.
+    async def _commit(self) -> None:
+        """Add the commit marker.  Its file name is unique, so that a user's own `restic forget` keeps it by default."""
+        tags = f"{TAG},{self._environment_tag},{tag_of('commits', self._backup_id)}"
+        words = ("backup", "--stdin", "--stdin-filename", self._backup_id, "--host", self._host, "--tag", tags)
+        run = partial(self.restic.run, *words, stdin=b"\n", timeout=STEP_TIMEOUT, waits_for_lock=False)
+        await self._when_unlocked(run)
+
+    async def _when_unlocked(self, step: Callable[[], Awaitable[bytes]]) -> bytes:
+        """Run a restic command, and again if the repository was locked.  `give_way` ends the wait in between."""
+        while True:
+            with suppress(RepositoryLockedError):
+                return await step()
+            await self._find_earlier_snapshots()
+
+    async def _find_earlier_snapshots(self) -> None:
+        """List this host's snapshots into `_earlier`.
 
         This waits until no other host has locked the repository, so that containers are not paused in vain.
         """
         self.progress = "opening the repository"
-        tags = (word for each in (FLUSHED, PRECOPY) for word in ("--tag", f"{each},{self._environment_tag}"))
+        tags = (word for each in (TAG, PRECOPY) for word in ("--tag", f"{each},{self._environment_tag}"))
         with trio.CancelScope() as self._optional_step:
             listing = await self.restic.run("snapshots", "--json", "--host", self._host, *tags, timeout=STEP_TIMEOUT)
-            parents, precopies = await self.offload(_read_earlier_snapshots, listing)
-            return parents, precopies
+            self._earlier = await self.offload(_read_earlier_snapshots, listing)
+            return
         raise ResticError("it was still waiting for the repository, and a restore had to go first: run it again")
 
     async def _precopy(self, volume: TaskVolume, place: Path, parent: str | None) -> str:
@@ -191,19 +228,19 @@ class VolumeTaskRun:
 
         If another host has locked the repository by then, the containers go on, and are paused again later.
         """
-        for attempts_left in reversed(range(MAX_QUIESCE_ATTEMPTS)):
+        while True:
             await self.offload(flush, places.values())  # So that little is left to flush during the pause.
             self._results.clear()
-            group = group_tag(f"{self.task.uuid[:12]}.{attempts_left}", len(places))
             try:
                 async with self.quiescer.holding([each.name for each in places], self.task.mode):
                     for volume, place in places.items():
                         is_marked = await self.offload(mark_changed, place, since, STALL_TIMEOUT)
                         basis = ("--tag", FLUSHED, *_based_on(parents.get(volume.title))) if is_marked else ("--force",)
-                        await self._save(volume, place, "--tag", group, *basis)
+                        await self._save(volume, place, *basis)
                 return
             except RepositoryLockedError:
-                if not attempts_left:
+                self._attempt += 1
+                if self._attempt == MAX_QUIESCE_ATTEMPTS:
                     raise
             await self._find_earlier_snapshots()
 
@@ -223,6 +260,10 @@ class VolumeTaskRun:
         raise EngineError("failed", f"the command has not ended in {STEP_TIMEOUT:.0f} s")
 
     @property
+    def _backup_id(self) -> str:
+        return f"{self.task.uuid[:12]}.{self.task.id}.{self._attempt}"
+
+    @property
     def _host(self) -> str:
         return self.state.hosts[self.task.host_id].name
 
@@ -238,10 +279,10 @@ class VolumeTaskRun:
     async def _save(self, volume: TaskVolume, place: Path, *options: str) -> str:
         """Make the snapshot of one volume that users see, and return its series tag; `options` are restic's."""
         is_live = self.task.mode == "live"
-        options = (*self._selection(volume), "--tag", tag_of("mode", self.task.mode), *options)
+        tags = f"{tag_of('mode', self.task.mode)},{tag_of('backup', self._backup_id)}"
+        options = (*self._selection(volume), "--tag", tags, *options)
         saved, omission = await self._run_backup(volume, place, options, is_quiesced=not is_live)
         if omission and not is_live:
-            await self.restic.run("forget", saved.snapshot_id, timeout=STALL_TIMEOUT)
             raise omission
         # Restic gives a snapshot with other tags another id.
         is_kept_separately = bool(omission and self.task.keep)
@@ -276,7 +317,8 @@ class VolumeTaskRun:
             stack.callback(os.close, above := await self.offload(_open, place.parent, is_quiesced))
             try:
                 cwd = WorkFolder(place.parent, above)
-                await self.restic.run(*words, cwd=cwd, on_line=note, timeout=timeout, waits_for_lock=not is_quiesced)
+                run = partial(self.restic.run, *words, cwd=cwd, on_line=note, timeout=timeout, waits_for_lock=False)
+                await (run() if is_quiesced else self._when_unlocked(run))
             except ResticError as error:
                 if error.status != INCOMPLETE or not last.snapshot_id:
                     raise
@@ -285,9 +327,9 @@ class VolumeTaskRun:
         advice = f"is {self.restic.location} reachable?"
         raise ResticError(f"restic has made no progress for {patience:.0f} s, so the containers go on: {advice}")
 
-    async def _forget_precopies(self, snapshots: Sequence[str]) -> None:
-        """Remove precopies if the repository allows that now; otherwise the next backup tries again."""
-        if snapshots:
+    async def _forget_temporary(self) -> None:
+        """Remove temporary snapshots if the repository allows that now; otherwise the next backup tries again."""
+        if snapshots := self._earlier.temporary:
             self.progress = "removing temporary snapshots"
             with suppress(ResticError):
                 words = ("forget", "--quiet", *snapshots[-MAX_FORGOTTEN:])
@@ -298,6 +340,9 @@ class VolumeTaskRun:
         keep = (f"--keep-{name}={count}" for name, count in self.task.keep.items())
         words = ("forget", "--quiet", "--prune", "--group-by", "host", *self._selection(volume, series), *keep)
         try:
+            torn = self._earlier.torn.get(volume.title, ())  # These go first, because restic would count them.
+            for start in range(0, len(torn), MAX_FORGOTTEN):
+                await self.restic.run("forget", "--quiet", *torn[start : start + MAX_FORGOTTEN], timeout=STEP_TIMEOUT)
             await self.restic.run(*words, timeout=STEP_TIMEOUT)
         except ResticError as error:  # As in a repository that allows no deletions.
             self._results.append(f"old snapshots stay: {error}")

@@ -15,7 +15,7 @@ from node.capabilities.volumes.backups.restic import (
     open_sealed_repository,
     read_listing,
 )
-from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, torn_groups
+from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, uncommitted_backups
 from node.model import RefusedError, SealedSecret, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
@@ -132,10 +132,10 @@ async def list_snapshots(restic: Restic, volume: str, offload: Offload) -> Seque
 
 def _read_snapshots(printed: bytes, volume: str) -> Sequence[VolumeSnapshot]:
     listed = [(each, read_tags(each.tags)) for each in read_listing(printed)]
-    found, torn = [], torn_groups(tags.get("group", "") for _, tags in listed)
+    found, torn = [], uncommitted_backups([tags for _, tags in listed])
     for each, tags in listed:
-        if volume in ("", tags.get("volume")):
+        if "commits" not in tags and volume in ("", tags.get("volume")):
             named: dict[str, Any] = {name: tags.get(name, "")[:2048] for name in ("volume", "environment", "mode")}
-            at, is_torn = round(each.time.timestamp() * 1000), tags.get("group") in torn
+            at, is_torn = round(each.time.timestamp() * 1000), tags.get("backup") in torn
             found.append(VolumeSnapshot(id=each.id, time=at, host=each.hostname[:255], is_torn=is_torn, **named))
     return newest_first(found)

@@ -1,16 +1,20 @@
 """Restic snapshots of volumes, and their tags.
 
 The tags alone say what a snapshot contains, so even another cluster can identify it.
+
+Restic saves a snapshot before Corral knows whether the backup succeeds, and an append-only repository cannot take it
+back. So a successful backup ends by adding a *commit marker*: a tiny snapshot with the tag `commits=ID`. A snapshot
+with the tag `backup=ID` and without that marker is *torn*, and counts neither for restores nor for retention.
+Snapshots of release 0.4 have no such tag, and always count.
 """
 
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from urllib.parse import quote, unquote
 
 import msgspec
 
 TAG = "corral-volume"
-"""The tag on every volume snapshot; the repository may hold other snapshots too."""
+"""The tag on every volume snapshot and commit marker; the repository may hold other snapshots too."""
 MAX_SNAPSHOTS = 1000
 """Most snapshots in one response."""
 
@@ -31,7 +35,7 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     mode: str
     """What the containers did during the backup: `live` (kept running), `paused` or `stopped`."""
     is_torn: bool = False
-    """Whether snapshots of other volumes from the same instant are missing, as after a backup that failed half way."""
+    """Whether the backup has not finished, so that files or the snapshots of its other volumes may be missing."""
 
 
 def tag_of(name: str, value: str) -> str:
@@ -39,21 +43,9 @@ def tag_of(name: str, value: str) -> str:
     return f"{name}={quote(value, safe='/:')}"
 
 
-def group_tag(name: str, size: int) -> str:
-    """Return the `group` tag, which ties together the snapshots that one backup takes at the same instant.
-
-    `name` identifies the group, and `size` is the number of snapshots (one per volume) in a complete group.
-    """
-    return tag_of("group", f"{name}/{size}")
-
-
-def torn_groups(groups: Iterable[str]) -> set[str]:
-    """Return the tag values of the incomplete groups: those whose number of snapshots is not the `size` in their tag.
-
-    `groups` has the value of the `group` tag (see `group_tag`) of each snapshot in a repository, or "" for a snapshot
-    without that tag.
-    """
-    return {group for group, count in Counter(groups).items() if group and not group.endswith(f"/{count}")}
+def uncommitted_backups(snapshots: Collection[Mapping[str, str]]) -> set[str]:
+    """Return the ids of the backups that lack a commit marker; `snapshots` has the `read_tags` of each snapshot."""
+    return {tags["backup"] for tags in snapshots if "backup" in tags} - {tags.get("commits") for tags in snapshots}
 
 
 def read_tags(tags: Iterable[str]) -> dict[str, str]:
@@ -64,9 +56,9 @@ def read_tags(tags: Iterable[str]) -> dict[str, str]:
 def newest_first(snapshots: Iterable[VolumeSnapshot]) -> list[VolumeSnapshot]:
     """Return at most MAX_SNAPSHOTS snapshots, newest first.
 
-    If there are too many, the latest snapshot of each volume on each host is the last to be dropped.
+    If there are too many, the latest whole snapshot of each volume on each host is the last to be dropped.
     """
     ordered = sorted(snapshots, key=lambda each: -each.time)
-    latest = {(each.volume, each.host): each.id for each in reversed(ordered)}
-    kept = sorted(ordered, key=lambda each: latest[each.volume, each.host] != each.id)[:MAX_SNAPSHOTS]
+    latest = {(each.volume, each.host): each.id for each in reversed(ordered) if not each.is_torn}
+    kept = sorted(ordered, key=lambda each: latest.get((each.volume, each.host)) != each.id)[:MAX_SNAPSHOTS]
     return sorted(kept, key=lambda each: -each.time)

@@ -155,15 +155,47 @@ async def test_a_paused_backup_has_all_volumes_as_they_were_at_the_pause_and_lea
     site.files.before_pause = write
     async with site.daemon():
         assert not (await site.does(mode="paused", volumes=(DB, replace(DB, title="log", name="log")))).has_failed
-    snapshots = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
+    *snapshots, marker = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
     assert (len(pauses), len(snapshots), all(each.get("parent") for each in snapshots)) == (1, 2, True)
     for each in snapshots:
         assert await site.restic.run("dump", each["id"], "/_data/file", timeout=60) == b"at the pause"
 
-    # Without the last snapshot, as when the host dies before it, the first one fits no other.
+    # Without the commit marker, as when the host dies before it, no snapshot of the backup counts.
     assert [each.is_torn for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync)] == [False]
-    await site.restic.run("forget", snapshots[-1]["id"], timeout=60)
+    await site.restic.run("forget", marker["id"], timeout=60)
     assert [each.is_torn for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync)] == [True]
+
+
+async def whole_snapshots(site: Site) -> list[str]:
+    return [each.id for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync) if not each.is_torn]
+
+
+async def test_a_snapshot_does_not_count_if_the_daemon_dies_before_it_has_judged_it(site: Site) -> None:
+    """Restic saves a snapshot even if it lacks files, and says so only by its exit status."""
+    await site.restic.run("backup", "--stdin", "--tag", "corral-volume,volume=db", stdin=b"of 0.4.0", timeout=60)
+    (old,) = await whole_snapshots(site)
+    async with site.daemon():
+        site.replica.apply(task(mode="paused"))
+        await until(lambda: len(list(Path(site.restic.location).glob(f"snapshots/{'?' * 64}"))) == 3)
+    assert await whole_snapshots(site) == [old]
+
+
+@pytest.mark.tier(4)
+async def test_the_snapshots_of_a_failed_backup_push_out_no_whole_ones(site: Site) -> None:
+    fields = {"mode": "paused", "keep": {"last": 2}}
+    async with site.daemon():
+        await site.does(**fields)
+        (first,) = await whole_snapshots(site)
+        site.files.before_pause = site.files.locate("log").rmdir
+        assert (await site.does(**fields, volumes=(DB, replace(DB, title="log", name="log")))).has_failed
+        assert await whole_snapshots(site) == [first]
+        site.files.before_pause = lambda: None
+        await site.does(**fields)
+        assert (await whole_snapshots(site))[1:] == [first]
+        for _ in range(2):
+            await site.does(keep={"last": 1})
+    left = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
+    assert len(left) == 3, "one snapshot, its commit marker, and the marker that the next backup removes"
 
 
 async def test_a_write_through_mmap_that_leaves_the_times_of_its_file_is_backed_up(site: Site) -> None:
@@ -331,7 +363,7 @@ async def _backs_up_while_swapped(site: Site, outside: Path, **fields: Any) -> V
 async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(site: Site, tmp_path: Path) -> None:
     async with site.daemon():
         ended = await _backs_up_while_swapped(site, tmp_path / "outside")
-    assert b"of outside" not in await site.restic.run("dump", "latest", "/", timeout=60)
+    assert b"of outside" not in await site.restic.run("dump", "--tag", "volume=db", "latest", "/", timeout=60)
     assert "without files that went away" in ended.message
 
 
