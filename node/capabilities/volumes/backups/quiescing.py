@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from node.capabilities.volumes.plan.backups import uses_any
+from node.capabilities.volumes.plan.backups import has_not_been_healthy, uses_any
 from node.model import BackupMode, Container, State
 from node.model.containers import QuiesceReason
 from node.plan.host.agent_steps import Quiescence, stop_timeout_of
@@ -100,14 +100,16 @@ class Quiescer:
     async def quiesce(self, mode: BackupMode, *, readers: bool) -> None:
         """Pause or stop, as `mode` says, the running containers that use the volumes of the current `holding` block.
 
-        Containers that only read the volumes are included if `readers` is true. Raises EngineError if Docker fails, or
-        if such a container does not belong to the cluster.
+        Containers that only read the volumes are included if `readers` is true. Raises EngineError if Docker fails, if
+        such a container does not belong to the cluster, or if a backup would stop it during its start-up.
         """
         found = [each for each in await self.offload(self.files.containers_with, self._names) if readers or each.writes]
         ours = {each.external_id: each for each in await self.engine.list_containers()}
         if others := [each.name for each in found if each.external_id not in ours]:
             advice = "stop it first" if readers else "stop it first, or use the mode live"
             raise EngineError("invalid", f"{others[0]} has the data, and is no container of the cluster: {advice}")
+        if mode == "stopped" and self._noted.reason == "backup":
+            self._check_started([ours[each.external_id] for each in found])
         for each in found:
             container = ours[each.external_id]
             if mode == "stopped":
@@ -118,6 +120,14 @@ class Quiescer:
                 self._noted.paused.append(container.external_id)
                 await self._save()
                 await self.offload(self.files.pause, container.external_id)
+
+    def _check_started(self, containers: Collection[EngineContainer]) -> None:
+        """Refuse containers that may be importing a dump: after a stop they would come up with part of their data."""
+        rows = {row.uuid: row for row in self.state().containers.values()}
+        for each in containers:
+            if each.health == "starting" or (each.uuid in rows and has_not_been_healthy(rows[each.uuid])):
+                why = f"{each.name} has not been healthy since its start, and a stop could cut its first import short"
+                raise EngineError("invalid", f"{why}: wait until it is healthy, or use the mode paused")
 
     async def release(self, *, may_start: bool) -> None:
         """Resume the containers that are recorded as paused or stopped; raises EngineError if Docker is down.

@@ -15,6 +15,7 @@ from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
 from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
+from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
 
 FIRST_MS = 3_600_000
@@ -89,6 +90,12 @@ def uses_any(row: Container, names: Iterable[str]) -> bool:
     return any(overlap(source, name) for name in names for source in sources)
 
 
+def has_not_been_healthy(row: Container) -> bool:
+    """Return whether a running container has a health check that it has not passed since its start."""
+    is_waiting = row.seen.status == "running" and container_health(row) not in (None, "healthy")
+    return is_waiting and row.healthy_run != row.seen.starts
+
+
 class _Scheduled(msgspec.Struct, frozen=True):
     """A container with the label, and its last backups."""
 
@@ -138,7 +145,7 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
             continue
         if any(is_held_volume(host, volume.name) or is_leaving_volume(host, volume.name) for volume in each.volumes):
             continue  # It would be refused, and keep the others waiting.
-        if _is_on_trial(state, each.row):
+        if _is_on_trial(state, each.row) or (schedule.mode == "stopped" and has_not_been_healthy(each.row)):
             continue
         since, wait = each.row.created, min(schedule.every_ms, FIRST_MS)
         if each.last is not None:

@@ -10,7 +10,7 @@ import sqlite3
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Collection
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -27,10 +27,11 @@ from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
 from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic
 from node.capabilities.volumes.backups.swapping import make_staging, swap_all
+from node.commands import Observation, ReportContainers
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
-from node.ports import MountingContainer
+from node.ports import EngineError, MountingContainer
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
@@ -326,6 +327,18 @@ async def test_the_next_daemon_lets_go_what_a_killed_one_has_held(site: Site, mo
     async with site.daemon():
         assert "interrupted" in (await site.ends(task_id)).message
     assert await site.runs()
+
+
+@pytest.mark.parametrize("history", [("starting",), ("starting", "unhealthy"), ("healthy",), ("healthy", "unhealthy")])
+async def test_a_backup_stops_only_containers_that_have_been_healthy(site: Site, history: tuple[Any, ...]) -> None:
+    for health in history:
+        seen = replace(site.replica.state.containers[1].seen, health=health)
+        site.replica.apply(ReportContainers(node=node_id(1), observations=(Observation(container_id=1, seen=seen),)))
+    with nullcontext() if "healthy" in history else pytest.raises(EngineError, match="use the mode paused"):
+        await site.quiescer().quiesce("stopped", readers=False)
+    assert await site.runs() == ("healthy" not in history)
+    async with site.quiescer().holding(["db"], "stopped", "restore"):
+        assert not await site.runs()
 
 
 async def test_the_agent_is_kept_from_the_containers_of_held_data_only(site: Site) -> None:
