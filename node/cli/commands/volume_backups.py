@@ -17,6 +17,7 @@ from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, age_column, clean, message_of, render_moment
 from node.cli.session import ApiSession, pass_session
+from node.model.volume_backups import LIVE_WARNING
 
 Json = dict[str, Any]
 _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
@@ -41,7 +42,9 @@ def _not_found_error(text: str, known: Sequence[Json]) -> CliError:
 
 
 def _describe_snapshot(snapshot: Json) -> str:
-    return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}"
+    warning = f" ({LIVE_WARNING})" if snapshot["mode"] == "live" else ""
+    warning += " (torn: its backup has not finished, so files may be missing)" if snapshot.get("isTorn") else ""
+    return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}{warning}"
 
 
 def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:

@@ -30,7 +30,7 @@ from node.capabilities.volumes.backups.restic import (
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
-from node.model.volume_backups import REPLACING
+from node.model.volume_backups import LIVE_WARNING, REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
 from node.state.resources.volumes import is_folder
 from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
@@ -288,6 +288,7 @@ class VolumeTaskRun:
         is_kept_separately = bool(omission and self.task.keep)
         name = "a snapshot" if is_kept_separately else f"snapshot {saved.snapshot_id[:8]}"
         warning = ", without files that went away or could not be read" if omission else ""
+        warning += f" ({LIVE_WARNING})" if is_live else ""
         self._results.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
         if is_kept_separately:
             with suppress(ResticError):  # A repository that refuses this refuses to forget, too.

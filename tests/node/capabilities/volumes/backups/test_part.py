@@ -378,6 +378,7 @@ async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(
         ended = await _backs_up_while_swapped(site, tmp_path / "outside")
     assert b"of outside" not in await site.restic.run("dump", "--tag", "volume=db", "latest", "/", timeout=60)
     assert "without files that went away" in ended.message
+    assert "not crash-consistent" in ended.message
 
 
 @pytest.mark.tier(4)
