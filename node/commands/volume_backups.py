@@ -23,6 +23,17 @@ class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """The repository's password and storage credentials, as encrypted JSON."""
 
 
+class SetBackupSchedule(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Replace the backup settings of the environment that has the repository `id`."""
+
+    SUBMITTED_BY = "user"
+    SINCE = 5
+    UPDATES_TABLE = "backup_repositories"
+
+    id: int
+    backup: dict[str, str]
+
+
 class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Forget a repository and its password; its backups stay."""
 

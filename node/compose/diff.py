@@ -13,6 +13,7 @@ from node.compose.write import FIELDS_WITHOUT_KEY, launch_keys, rancher_keys, ro
 from node.model import LaunchConfig, ServiceConfig
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
+from node.state.rules.backups import backup_labels, own_settings, without_backup_labels
 from node.state.service_kinds import has_no_image
 from node.state.traffic.domains import format_domain
 
@@ -37,7 +38,7 @@ class Difference(msgspec.Struct, frozen=True):
 
 def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]:
     """Return the differences between the deployed service and the one in the compose files."""
-    old, new = current.config, wanted.config
+    old, new = current.config, _with_backup_change(current.config, wanted.config)
     found = list(_differences(_immutable_fields(old), _immutable_fields(new), "recreate"))
     before = _launches(old)
     effect: Effect = "recreate" if has_no_image(old.launch) or has_no_image(new.launch) else "upgrade"
@@ -49,12 +50,14 @@ def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]
     if wanted.sets_scale and old.scale != new.scale and not is_global(new.launch.labels):
         found.append(Difference("scale", old.scale, new.scale, "scale"))
     found += _differences(_routing(current), _routing(wanted), "route")
+    if new.backup is not None:
+        found += _differences(own_settings(old.backup, old.launch.labels), new.backup, "route", "backup.")
     return [*found, *_differences(_links(current), _links(wanted), "links")]
 
 
 def merge_for_upgrade(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
     """Return `wanted`, completed with the settings of `current` that the compose files do not specify."""
-    before = _launches(current)
+    before, wanted = _launches(current), _with_backup_change(current, wanted)
 
     def completed(name: str, launch: LaunchConfig) -> LaunchConfig:
         return msgspec.structs.replace(
@@ -66,6 +69,22 @@ def merge_for_upgrade(current: ServiceConfig, wanted: ServiceConfig) -> ServiceC
     )
     launch, description = completed("", wanted.launch), wanted.description or current.description
     return msgspec.structs.replace(wanted, launch=launch, sidekicks=tuple(sidekicks), description=description)
+
+
+def _with_backup_change(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
+    """Return `wanted` with the deployed backup labels, and with `backup` set only if the files change the settings.
+
+    Release 0.4 stored `x-corral.backup` as labels, and to remove those would replace the containers. If neither side
+    has the field `backup`, the labels are compared like all others.
+    """
+    if wanted.backup is None and current.backup is None:
+        return wanted
+    settings = own_settings(wanted.backup, wanted.launch.labels)
+    is_omitted = wanted.backup is None and not settings
+    stays = is_omitted or settings == own_settings(current.backup, current.launch.labels)
+    labels = without_backup_labels(wanted.launch.labels) | backup_labels(current.launch.labels)
+    launch = msgspec.structs.replace(wanted.launch, labels=labels)
+    return msgspec.structs.replace(wanted, launch=launch, backup=None if stays else settings)
 
 
 def _launches(config: ServiceConfig) -> dict[str, LaunchConfig]:

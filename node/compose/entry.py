@@ -25,7 +25,7 @@ from node.model.launch import CAPABILITIES
 from node.model.local_images import local_reference
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.rules.backups import BACKUP_LABEL, read_schedule
+from node.state.rules.backups import BACKUP_LABEL, label_of, own_settings, read_schedule, without_inherited
 from node.state.rules.configs import MAX_SCALE
 from node.state.rules.options import is_alias
 
@@ -212,6 +212,8 @@ class ServiceEntry:
     """Fields of UpgradeStrategy."""
     places: dict[str, Value] = field(default_factory=dict)
     """The YAML node that set each field, by field name, so that errors can give its position."""
+    backup: dict[str, str] | None = None
+    """The backup settings, if the entry has `x-corral.backup`.  `labels` has them too, for a sidekick."""
     sets_scale: bool = False
     """Whether the compose file itself, rather than rancher-compose.yml, sets `scale` or `deploy.replicas`."""
     sets_restart: bool = False
@@ -317,12 +319,13 @@ def _read_labels(entry: ServiceEntry) -> None:
             with each.optional():
                 entry.labels[name] = "" if each.content is None else values.scalar(each)
     if (backup := read_keys(entry.raw.get("x-corral"), "service.x-corral").get("backup")) is not None:
-        for key, each in read_keys(backup, "service.x-corral.backup").items():
-            entry.labels[BACKUP_LABEL if key == "every" else f"{BACKUP_LABEL}.{key}"] = each.text()
+        given = {key: each.text() for key, each in read_keys(backup, "service.x-corral.backup").items()}
+        entry.labels |= {label_of(key): text for key, text in without_inherited(given).items()}
+        entry.backup = own_settings(None, entry.labels)
         if entry.labels.get(BACKUP_LABEL) == "never":
             del entry.labels[BACKUP_LABEL]
     try:
-        read_schedule(entry.labels)
+        read_schedule(own_settings(None, entry.labels))
     except ValueError as error:
         raise (backup or entry.raw.get("labels", entry.value)).error(str(error)) from None
 

@@ -105,7 +105,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
         **_honoured("secrets", "secrets for which `$${secret:NAME}` stands too, also in the files that it mounts"),
         **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
     },
-    "service.x-corral.backup": _honoured("every keep mode command", "become labels `corral.backup…`"),
+    "service.x-corral.backup": _honoured("every keep mode command", "applied by every `up`, without a restart"),
     "service.build": {
         **_honoured("context", "a folder, or the URL of a git repository"),
         **_honoured("dockerfile dockerfile_inline args target labels no_cache pull extra_hosts"),

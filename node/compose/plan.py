@@ -31,7 +31,7 @@ containers. `upgrade` replaces a service's containers; `confirm` then removes th
 them back. `scale` sets the number of containers, `start` starts a new or stopped service, and `remove` deletes a
 service that the files no longer have.
 
-`link` sets a service's links, and `route` its domains, selectors and load balancer rules.
+`link` sets a service's links, and `route` its domains, selectors, load balancer rules and backup settings.
 """
 STOPPED = ("inactive", "deactivating")
 """The states in which a service counts as stopped."""

@@ -38,6 +38,7 @@ from node.compose.traffic import (
 )
 from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
+from node.state.rules.backups import without_backup_labels
 from node.state.rules.clashes import check_start_first, find_shared_port
 from node.state.rules.configs import (
     check_image_name,
@@ -126,6 +127,8 @@ class UnitResolver:
             links = [] if is_haproxy_image(primary.raw["image"].text()) else self._with_rules(primary, links)
         elif primary.kind == "externalService":
             primary.service["external"], links = read_external(primary.raw, primary.launch), []
+        elif primary.kind == "service" and primary.backup is not None:
+            primary.service["backup"], primary.labels = primary.backup, without_backup_labels(primary.labels)
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
         is_legacy = primary.value.source.is_legacy
         service = build_leniently(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))

@@ -30,6 +30,7 @@ from node.compose.syntax import render_yaml
 from node.compose.units import CONDITIONS
 from node.model import DeviceRequest, LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
 from node.state.jobs import START_ONCE
+from node.state.rules.backups import without_backup_labels
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import format_domain
 from node.state.units import launches_of, resolve_sidekick_name
@@ -123,6 +124,9 @@ def _entries(stack: str, service: ComposeService, together: Collection[str]) -> 
         own.setdefault("depends_on", {})[name] = {"condition": _CONDITIONS[condition], **optional}
     if config.sidekicks:
         labels[SIDEKICKS] = ",".join(each.name for each in config.sidekicks)
+    if config.backup is not None:
+        labels = without_backup_labels(own.pop("labels", {})) | labels
+        own["x-corral"] = {"backup": _sorted(config.backup), **own.get("x-corral", {})}
     if labels:
         own["labels"] = own.get("labels", {}) | labels
     if config.domains:

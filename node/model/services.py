@@ -122,6 +122,11 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """Only a `loadBalancerService` has one."""
     external: ExternalTarget | None = None
     """Only an `externalService` has one."""
+    backup: Annotated[dict[str, str] | None, Since(5)] = None
+    """The backup settings that override the environment's (node.state.rules.backups).
+
+    While a service has None here, its `corral.backup` labels apply instead.
+    """
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -211,3 +216,5 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
 
     If so, scaling it up is exempt from the check that a volume has only one writer (node.state.rules.single_writer).
     """
+    backup_changed_at: Annotated[int, Since(5)] = 0
+    """When `backup` last changed.  A new schedule is not overdue for the time before."""

@@ -1,9 +1,10 @@
 """Rows of volume backups: an environment's restic repository, and its backup and restore tasks."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.row import Row
 from node.model.secret_purposes import repository_purpose
 from node.model.secrets import SealedSecret
@@ -24,6 +25,10 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret: SealedSecret | None = None
     """Its password and credentials, as JSON; None: the last host that could read them has left."""
     state: Literal["active", "removed"] = "active"
+    backup: Annotated[dict[str, str], Since(5)] = {}
+    """The backup settings for all data of the environment (node.state.rules.backups)."""
+    backup_changed_at: Annotated[int, Since(5)] = 0
+    """When `backup` last changed.  A new schedule is not overdue for the time before."""
 
     @property
     def secret_purpose(self) -> str:

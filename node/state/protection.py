@@ -241,7 +241,7 @@ class Protection(msgspec.Struct, frozen=True):
                 raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
         self._check_selected(state, written)
         self._check_ports(written)
-        _check_backup_labels(written)
+        _check_backup_settings(written)
 
     def _check_ports(self, written: Iterable[tuple[Any, Any]]) -> None:
         """Refuse to wait for a port of the built-in balancer; who has one already may give it up."""
@@ -264,9 +264,11 @@ class Protection(msgspec.Struct, frozen=True):
                     raise RefusedError("Forbidden", f"{detail}: use another label, or {ASK}", "labels")
 
 
-def _check_backup_labels(written: Iterable[tuple[Any, Any]]) -> None:
+def _check_backup_settings(written: Iterable[tuple[Any, Any]]) -> None:
     """Refuse to set, change or end a schedule: it fills the environment's repository, and deletes snapshots there."""
     for old, new in written:
+        if isinstance(new, Service) and new.backup != (old.backup if old else None):
+            raise RefusedError("Forbidden", f"your role restricted cannot change backup settings: {ASK}", "backup")
         is_asked_for = isinstance(new, Service) or (isinstance(new, Container) and new.service_id is None)
         if is_asked_for and _schedules_of(new) != (_schedules_of(old) if old else []):
             detail = f"your role restricted cannot change the labels {BACKUP_LABEL}: {ASK}"

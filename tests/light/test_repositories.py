@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from scripts.lightlib.cluster import LightCluster, run_node
+from scripts.lightlib.cluster import LightCluster, LightNode, run_node
 from tests.light.conftest import says
 
 
@@ -33,3 +33,35 @@ def test_a_repository_is_tried_before_it_replaces_another(light: LightCluster, t
         assert password not in node.log()
     assert run_node(*words, "rm", "--yes", *there).code == 0
     says(run_node(*words, "show", *there), 1, "there is no repository")
+
+
+def succeeds(node: LightNode, *words: str) -> str:
+    result = run_node(*words, "--url", node.url)
+    assert result.code == 0, result.err
+    return result.out
+
+
+def deploy(node: LightNode, folder: Path, backup: str) -> None:
+    service = f"{{image: db, restart: always, volumes: ['data:/data'], x-corral: {{backup: {backup}}}}}"
+    (folder / "compose.yaml").write_text(f"name: shop\nservices: {{db: {service}}}\nvolumes: {{data: }}")
+    succeeds(node, "compose", "-f", str(folder / "compose.yaml"), "up", "-d")
+
+
+def test_schedules_change_by_command_and_by_file_without_new_containers(light: LightCluster, tmp_path: Path) -> None:
+    def every(*options: str) -> str:
+        return succeeds(first, "volume", "schedule", "shop/db", *options).splitlines()[0].split(maxsplit=1)[1]
+
+    first = light.found()
+    deploy(first, tmp_path, "{every: inherit, mode: live}")
+    assert every() == "never (default)"
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "old"))
+    succeeds(first, "volume", "schedule", "--every", "6h")
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "new"), "--yes")
+    assert every() == "6h (environment)"
+    deploy(first, tmp_path, "{every: 1h}")
+    assert every("--keep", "5") == "1h (service)"
+    exported = first.ask("POST", "/v1/environments/1e1/?action=exportconfig", {}).body["dockerComposeConfig"]
+    assert 'every: "1h"' in exported
+    says(run_node("volume", "schedule", "shop/db", "--every", "daily", "--url", first.url), 1, "such as 30m")
+    assert every("--inherit") == every() == "6h (environment)"
+    assert [each["id"] for each in first.ask("GET", "/v1/containers").body["data"]] == ["1i1"]

@@ -283,6 +283,7 @@ FIELDS: dict[str, Draw] = {
     **dict.fromkeys(("CreateService.sidekicks", "StackService.sidekicks"), one_of((), (), *UNITS)),
     "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
     "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
+    "backup": one_of({}, {"every": "6h", "keep": "3"}, {"every": "never"}, {"mode": "live"}),
     **dict.fromkeys(("domains", "CreateService.domains", "UpdateService.domains"), one_of(*[()] * 8, *DOMAINS)),
     "skip_dependencies": one_of(*[()] * 4, ("db",), ("web", "nobody")),
     "UpdateService.scale": some(0, 5),

@@ -35,7 +35,7 @@ services:
     healthcheck: *listens
     x-corral:
       domains: ["${DOMAIN:-shop.internal}:8000/uploads"]
-      backup: {every: "${BACKUP:-never}", mode: live}
+      backup: {every: "${BACKUP:-inherit}", mode: live}
 
   migrate:
     <<: *app
@@ -61,7 +61,7 @@ services:
       retries: 10
       start_period: 5m
     x-corral:
-      backup: {every: "${BACKUP:-never}", mode: paused}
+      backup: {every: "${BACKUP:-inherit}", mode: paused}
 
 volumes:
   data:

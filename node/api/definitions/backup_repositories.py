@@ -9,11 +9,11 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
-from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume, volumes_in
 from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
-from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
+from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository, SetBackupSchedule
 from node.http.server.errors import ApiError
 from node.model import BackupRepository, State
 from node.model.secret_purposes import repository_purpose
@@ -52,7 +52,7 @@ class VolumeList(msgspec.Struct, frozen=True):
 def _values(call: Call, row: BackupRepository) -> Values:
     message = PASSWORD_LOST if row.secret is None and row.removed is None else None
     values = common_values(row, kind="backupRepository", owner=row.environment_id, state=row.state, message=message)
-    return {**values, **dict.fromkeys(_KEYS), "location": row.location}
+    return {**values, **dict.fromkeys(_KEYS), "backup": row.backup, "location": row.location}
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -70,6 +70,10 @@ def _create(call: Call, data: Input) -> Creation:
         return SetBackupRepository(uuid=uuid, environment_id=environment_id, location=location, secret=secret)
 
     return Creation(try_and_seal)
+
+
+def _update(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
+    return msgspec.convert({"id": row.id, "backup": data.get("backup", row.backup) or {}}, SetBackupSchedule)
 
 
 def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> AnyCommand:
@@ -108,6 +112,11 @@ BACKUP_REPOSITORY = Definition(
     plural="backupRepositories",
     fields={
         **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
+        "backup": define(
+            "map[string]",
+            UPDATE | NULLABLE,
+            description="the backup settings for all data of the environment: `every`, `keep`, `mode`",
+        ),
         "location": define(
             "string",
             CREATE | REQUIRED,
@@ -130,12 +139,13 @@ BACKUP_REPOSITORY = Definition(
         Action("snapshots", _ACTIVE, input="snapshotListInput", output="snapshotList", answer=_snapshots, status=200),
         Action("volumes", _ACTIVE, output="backupVolumeList", answer=_volumes, status=200),
     ),
-    acl={"admin": "crd", "project": "crd"},
+    acl={"admin": "crud", "project": "crud"},
     rows=rows_of("backup_repositories"),
     find=find_in("backup_repositories"),
     may_see=may_see_owned,
     values=_values,
     create=_create,
+    update=_update,
     delete=_remove,
 )
 SNAPSHOT_LIST_INPUT = Definition(

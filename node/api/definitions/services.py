@@ -224,6 +224,15 @@ SERVICE = Definition(
             description="whether the service gets a stable address (`vip`)",
             is_filter=False,
         ),
+        "backup": define(
+            "map[string]",
+            CREATE | UPDATE | NULLABLE,
+            is_private=True,
+            description=(
+                "the backup settings that override the environment's: `every`, `keep`, `mode`, `command`; while it is "
+                "null, the labels `corral.backup…` apply"
+            ),
+        ),
         "condition": CONDITION,
         "createIndex": define("int", NULLABLE, max_length=255),
         "currentScale": define("int", NULLABLE, description="the number of running containers, without sidekicks"),
@@ -362,7 +371,7 @@ def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
 
 _CONTAINER_RELATED_FIELDS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    "domainWarnings",
+    *("backup", "domainWarnings"),
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
     "upgradePace",
 )

@@ -13,11 +13,11 @@ from node.api.definitions.common import account_of, common_fields, common_values
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.api.definitions.stacks import environment_for_new
-from node.capabilities.volumes.plan.backups import HostVolume
+from node.capabilities.volumes.plan.backups import HostVolume, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
-from node.model import BackupMode, TaskVolume, VolumeTask
-from node.state.rules.backups import MAX_COMMAND, backup_labels, read_schedule
+from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
+from node.state.rules.backups import MAX_COMMAND, container_settings, read_schedule
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
 
@@ -63,17 +63,21 @@ def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
     return TaskVolume(title=title, name=title, snapshot=snapshot)
 
 
-def _with_consistency(command: CreateVolumeTask, known: Sequence[HostVolume], data: Input) -> CreateVolumeTask:
-    """Set a backup's mode and pre-backup command; defaults come from labels of a container that writes the volumes."""
+def _with_consistency(
+    state: State, command: CreateVolumeTask, known: Sequence[HostVolume], data: Input
+) -> CreateVolumeTask:
+    """Set a backup's mode and pre-backup command; defaults are those of a container that writes the volumes."""
+
+    def rank(row: Container) -> tuple[bool, bool]:
+        return row.desired == "running", bool(container_settings(row, state.services.get(row.service_id or 0)))
+
     titles = set(data["volumes"])
     rows = [
         row for each in known if each.host.id == command.host_id and each.volume.title in titles for row in each.writers
     ]
-    row = max(rows, key=lambda each: (each.desired == "running", bool(backup_labels(each.launch.labels))), default=None)
-    try:
-        wanted = read_schedule(row.launch.labels if row else {})
-    except ValueError as error:
-        raise ApiError("InvalidOption", f"a label of {row and row.title} is wrong: {error}") from None
+    row = max(rows, key=rank, default=None)
+    if isinstance(wanted := schedule_of(state, row) if row else read_schedule({}), str):
+        raise ApiError("InvalidOption", f"{row and row.title}: {wanted}")
     pre_command = data.get("command")
     if pre_command is None:
         pre_command = wanted.command if row and row.desired == "running" else ""
@@ -97,7 +101,7 @@ def _create(call: Call, data: Input) -> Creation:
             dead_host_id=data.get("deadHostId") or 0,
             lose_data=bool(data.get("loseData")),
         )
-        return _with_consistency(command, known, data) if command.operation == "backup" else command
+        return _with_consistency(call.state, command, known, data) if command.operation == "backup" else command
 
     return Creation(look_up)
 

@@ -109,7 +109,7 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
 def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None) -> None:
     """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
 
-    --mode and --command default to the labels corral.backup.mode and corral.backup.command. The default mode,
+    --mode and --command default to the settings that `node volume schedule SERVICE` shows. The default mode,
     paused, copies the data while the containers run, and pauses them only to copy what has changed since. The mode live
     never pauses them, and is not safe for databases.
     """

@@ -8,6 +8,7 @@ import click
 from node.cli.commands.volume_backups import BACKUP_COMMANDS
 from node.cli.commands.volume_moves import move, moves
 from node.cli.commands.volume_repository import repository
+from node.cli.commands.volume_schedule import schedule
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
@@ -31,7 +32,7 @@ def command() -> None:
     """List the volumes on all hosts, move them, and remove those that nothing uses."""
 
 
-for _each in (move, moves, repository, *BACKUP_COMMANDS):
+for _each in (move, moves, repository, schedule, *BACKUP_COMMANDS):
     command.add_command(_each)
 
 

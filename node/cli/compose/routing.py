@@ -2,7 +2,8 @@
 
 Routing fields (node.compose.project.ROUTING) decide how traffic reaches a service: its public domains, its label
 selectors, its virtual IP, and the settings of a load balancer or of an external service (a name for outside addresses).
-A port rule tells a load balancer to which service it forwards a port, host name and path.
+A port rule tells a load balancer to which service it forwards a port, host name and path. The backup settings are
+among these fields, because they too change without new containers.
 """
 
 from collections.abc import Callable, Mapping
@@ -33,6 +34,7 @@ def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Js
     config, routes = service.config, service.routes
     body: Json = {
         "assignServiceIpAddress": config.has_vip,
+        "backup": config.backup,
         "domains": [format_domain(each) for each in config.domains],
         "selectorLink": config.selector_link,
         "selectorContainer": config.selector_container,
@@ -67,6 +69,7 @@ def routing_fields(row: Json) -> dict[str, Any]:
     """Parse the routing fields of an API service row into keyword arguments for ServiceConfig."""
     return {
         "has_vip": bool(row.get("assignServiceIpAddress")),
+        "backup": row.get("backup"),
         "domains": tuple(map(parse_domain, row.get("domains") or ())),
         "selector_link": row.get("selectorLink") or "",
         "selector_container": row.get("selectorContainer") or "",

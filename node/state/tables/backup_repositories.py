@@ -4,9 +4,10 @@ import re
 
 from msgspec.structs import replace
 
-from node.commands import RemoveBackupRepository, SetBackupRepository
+from node.commands import RemoveBackupRepository, SetBackupRepository, SetBackupSchedule
 from node.model import BackupRepository, Done, RefusedError, State
 from node.state.handlers import handles
+from node.state.rules.backups import check_backup_settings
 from node.state.secrets import check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.txn import Txn
@@ -43,20 +44,38 @@ def set_repository(txn: Txn, command: SetBackupRepository) -> Done:
     live_environment(txn, command.environment_id)
     check_location(command.location)
     check_secret(txn, command.environment_id, command.secret)
+    previous = repository_of(txn, command.environment_id)
     for old in [row for row in txn.table(BackupRepository).values() if row.environment_id == command.environment_id]:
         txn.drop(BackupRepository, old.id)
     row = txn.new_row(BackupRepository, command)
-    txn.put(row)
+    txn.put(replace(row, backup=previous.backup, backup_changed_at=previous.backup_changed_at) if previous else row)
     drop_unused_keys(txn, row.environment_id)
+    return Done("backupRepository", row.id)
+
+
+def _live_repository(txn: Txn, repository_id: int) -> BackupRepository:
+    row = txn.table(BackupRepository).get(repository_id)
+    if row is None or row.removed is not None:
+        raise RefusedError("Not Found", f"there is no repository 1br{repository_id}: see `node volume repository show`")
+    return row
+
+
+@handles(SetBackupSchedule)
+def set_schedule(txn: Txn, command: SetBackupSchedule) -> Done:
+    """Replace an environment's backup settings.  They have no command, since it would run in every container."""
+    row = _live_repository(txn, command.id)
+    check_backup_settings(command.backup)
+    if "command" in command.backup:
+        raise RefusedError("InvalidOption", "only a service can have a pre-backup command: name one", "backup")
+    if command.backup != row.backup:
+        txn.put(replace(row, backup=command.backup, backup_changed_at=txn.at))
     return Done("backupRepository", row.id)
 
 
 @handles(RemoveBackupRepository)
 def remove_repository(txn: Txn, command: RemoveBackupRepository) -> Done:
     """Forget the repository and its credentials. The backups in it are not deleted."""
-    row = txn.table(BackupRepository).get(command.id)
-    if row is None or row.removed is not None:
-        raise RefusedError("Not Found", f"there is no repository 1br{command.id}: see `node volume repository show`")
+    row = _live_repository(txn, command.id)
     txn.put(replace(row, state="removed", removed=txn.at, secret=None))
     drop_unused_keys(txn, row.environment_id)
     return Done("backupRepository", row.id)

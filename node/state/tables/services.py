@@ -32,6 +32,7 @@ from node.model import (
 from node.state.handlers import handles
 from node.state.resources.service_ports import with_public_ports
 from node.state.resources.volumes import shared_folders
+from node.state.rules.backups import check_backup_settings
 from node.state.rules.configs import (
     MAX_LABEL,
     check_image_name,
@@ -146,6 +147,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
     _check_unique_name(txn, stack.id, command.name)
     check_metadata(command.metadata)
     _check_targets(command)
+    check_backup_settings(command.backup or {})
     launch, sidekicks = command.launch, command.sidekicks
     if runs_containers(command):
         check_scale(command.scale)
@@ -268,12 +270,20 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
         if row.balancer is not None and command.balancer.is_built_in != row.balancer.is_built_in:
             raise RefusedError("InvalidOption", "only the cluster decides which load balancer is the built-in one")
         _check_balancing(txn, changed)
-    changed = _with_checked_writers(txn, row, changed)
+    changed = _with_checked_backup(txn, row, _with_checked_writers(txn, row, changed))
     is_updating = row.state == "active" and changed.scale != row.scale
     txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
     if command.name is not None or command.depends_on is not None:
         check_dependencies(txn, changed)
     return Done("service", row.id)
+
+
+def _with_checked_backup(txn: Txn, before: Service, after: Service) -> Service:
+    """Validate changed backup settings, and note the time of the change."""
+    if after.backup == before.backup:
+        return after
+    check_backup_settings(after.backup or {})
+    return msgspec.structs.replace(after, backup_changed_at=txn.at)
 
 
 def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:

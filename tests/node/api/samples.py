@@ -23,6 +23,7 @@ PASSWORD = "correct horse battery"
 SAMPLES: dict[str, Any] = {
     "account.kind": "user",
     "alertReceiver.url": "https://hooks.example/canary",
+    "backup": {"every": "6h"},
     "backupRepository.location": "/mnt/backups",
     "catalogSource.url": "https://git.example/shop.git",
     "cert": PAIR.cert,

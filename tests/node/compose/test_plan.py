@@ -11,6 +11,7 @@ from hypothesis import given, settings, strategies as st
 from node.compose.plan import PlanEntry, PlanError, PlanOptions, RunningService, RunningStack, plan_project
 from node.compose.project import ComposeService, UpgradeStrategy
 from node.compose.syntax import render_yaml
+from node.state.rules.backups import own_settings
 from node.state.service_states import STATE_TRAITS
 from tests.node.compose.projects import read
 
@@ -241,3 +242,26 @@ def test_every_up_changes_how_traffic_is_routed_and_needs_no_upgrade_for_it() ->
     stack = RunningStack({"db": in_state(changed(read(SHOP).services["db"], has_vip=True), "active")})
     text = "db: {image: a, deploy: {endpoint_mode: dnsrr}}"
     assert [summary(plan(text, stack, options)) for options in (UP, UPGRADE)] == ["db: route"] * 2
+
+
+@pytest.mark.parametrize(
+    "deployed",
+    ["labels: {corral.backup: 6h, corral.backup.command: dump}", "x-corral: {backup: {every: 6h, command: dump}}"],
+)
+@pytest.mark.parametrize("settings", [{"every": "6h", "command": "dump"}, {"every": "6h"}, {"every": "never"}, {}])
+@pytest.mark.parametrize("image", ["a", "b"])
+def test_backup_settings_follow_the_files_without_an_upgrade(
+    deployed: str, settings: dict[str, str], image: str
+) -> None:
+    """The labels are how release 0.4 has deployed `x-corral.backup`."""
+    stack = running(f"services: {{db: {{image: a, {deployed}}}}}")
+    (entry,) = plan(f"services: {{db: {{image: {image}, x-corral: {{backup: {settings}}}}}}}", stack, UPGRADE)
+    assert ("upgrade" in entry.steps, "route" in entry.steps) == (image == "b", "command" not in settings)
+    assert entry.wanted
+    old, new = stack.services["db"].service.config, entry.wanted.config
+    assert own_settings(new.backup if "route" in entry.steps else old.backup, new.launch.labels) == settings
+
+
+def test_files_without_backup_settings_leave_those_of_the_service() -> None:
+    stack = running("services: {db: {image: a, x-corral: {backup: {every: 6h}}}}")
+    assert not summary(plan("services: {db: {image: a}}", stack, UPGRADE))

@@ -80,7 +80,7 @@ def test_files_come_to_what_is_written_beside_them(case: Path) -> None:
         ("certs: [a]", "4:5: certs is only for a service with the image rancher/load-balancer-service"),
         ("x-corral: {domains: [a.example.com, 'a b']}", "4:41: domains: "),
         ("x-corral: {domain: a}", "4:16: unknown key 'domain' in service.x-corral: did you mean domains?"),
-        ("x-corral: {backup: {every: daily}}", "4:24: backup: corral.backup is the time between two backups"),
+        ("x-corral: {backup: {every: daily}}", "4:24: backup: the backup setting 'every' is the time between two"),
         ("\n  x: {image: rancher/none}", "5:14: image: rancher/none needs the label"),
         ("\n  x: {image: rancher/external-service, external_ips: [a]}", "5:54: external_ips: expected an IPv4"),
         (f"{BALANCER}ports: [42]}}", "5:46: ports: port 42 is for the balancer's own health check"),

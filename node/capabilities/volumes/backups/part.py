@@ -64,6 +64,8 @@ class VolumeBackups:
     wakeup: Wakeup = field(default_factory=Wakeup)
     _outcome: ReportVolumeTask | None = None
     """The result of the last task; it is resubmitted until the cluster has it."""
+    _refused: set[int] = field(default_factory=set)
+    """The containers whose scheduled backup was refused. They are skipped until no other backup is due."""
 
     @property
     def part(self) -> Part:
@@ -114,10 +116,15 @@ class VolumeBackups:
 
     async def _follow_schedules(self, host: Host) -> float:
         now = self.now_ms()
-        due_at, command = next_backup(self.replica.state, host, now) or (0, None)
+        due_at, command = next_backup(self.replica.state, host, now, self._refused) or (0, None)
         if command is None or due_at > now:
+            self._refused.clear()
             return SCHEDULE_POLL_INTERVAL if command is None else min(SCHEDULE_POLL_INTERVAL, (due_at - now) / 1000)
-        await self.replica.submit(replace(command, uuid=f"{self.rng.getrandbits(128):032x}"))
+        try:
+            await self.replica.submit(replace(command, uuid=f"{self.rng.getrandbits(128):032x}"))
+        except RefusedError as error:
+            log.info("the cluster refuses a scheduled %s: %s", command.operation, error)
+            self._refused.add(command.container_id)
         return 0.0
 
     def _report(self, task: VolumeTask, state: Literal["running", "done", "failed"], message: str) -> ReportVolumeTask:

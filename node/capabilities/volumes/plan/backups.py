@@ -1,19 +1,19 @@
 """Planner for volume backups: how volumes are named in backups, when one is due, and which schedules fail. Pure.
 
-A container's backup schedule is set by its labels. Times are in Unix milliseconds.
+node.state.rules.backups says which settings apply to a container. Times are in Unix milliseconds.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
 from node.commands import CreateVolumeTask
 from node.model import Container, Host, State, TaskVolume, VolumeTask
-from node.plan.leader.builder import Steps
+from node.plan.leader.builder import Steps, finish
 from node.state.resources.holds import is_held_volume, is_leaving_volume
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
-from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
+from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, container_settings, effective_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
@@ -97,7 +97,7 @@ def has_not_been_healthy(row: Container) -> bool:
 
 
 class _Scheduled(msgspec.Struct, frozen=True):
-    """A container with the label, and its last backups."""
+    """A container with a backup schedule, and its last backups."""
 
     row: Container
     schedule: BackupSchedule | str
@@ -107,41 +107,73 @@ class _Scheduled(msgspec.Struct, frozen=True):
     last_good: VolumeTask | None
 
 
-def _scheduled(state: State, is_wanted: Callable[[Container], bool]) -> Iterator[_Scheduled]:
-    """Yield the containers with a backup schedule: also stopped ones, but none that an upgrade has replaced."""
-    rows = [row for row in state.containers.values() if BACKUP_LABEL in row.launch.labels]
+def _settings_of(state: State, row: Container) -> dict[str, str]:
+    repository = repository_of(state, row.environment_id)
+    return effective_settings(row, state.services.get(row.service_id or 0), repository.backup if repository else {})
+
+
+def schedule_of(state: State, row: Container) -> BackupSchedule | str:
+    """Return the backup schedule that applies to a container, or an error message if its labels are invalid."""
+    try:
+        return read_schedule(_settings_of(state, row))
+    except ValueError as error:
+        return f"a label {BACKUP_LABEL} is wrong: {error}"
+
+
+def _candidates(state: State, host_id: int | None) -> Steps[list[tuple[int, Container]]]:
+    """Return the containers that may need backups: also stopped ones, but none that an upgrade has replaced.
+
+    Each comes with its rank, lowest first: 0 if it sets its own interval, 1 with other settings of its own, else 2.
+    """
+    found, slots = [], set[object]()
+    for row in reversed([row for row in state.containers.values() if row.host_id and host_id in (None, row.host_id)]):
+        slot = row.service_id or -row.id, row.number or -(row.host_id or 0), row.sidekick
+        if row.desired != "removed" and row.removed is None and slot not in slots:
+            slots.add(slot)
+            own = container_settings(row, state.services.get(row.service_id or 0))
+            has_mounts = (own or row.seen.starts) and (row.launch.data_volumes or row.anonymous_volumes)
+            if "every" in own or (has_mounts and not row.launch.is_system and not row.launch.is_balancer):
+                found.append((0 if "every" in own else 1 if own else 2, row))
+        yield
+    return sorted(found, key=lambda each: each[0])
+
+
+def _scheduled(state: State, host_id: int | None = None) -> Steps[list[_Scheduled]]:
+    """Return the backup schedules of one host, or of all.
+
+    A volume with several writers is left to those of the lowest rank, so that an inherited `keep` never deletes
+    snapshots that another service keeps.
+    """
     tasks: dict[BackupKey, list[VolumeTask]] = {}
-    for task in state.volume_tasks.values() if rows else ():
+    for task in state.volume_tasks.values():
         if task.keep:
             tasks.setdefault(backup_key(task.host_id, task.volumes), []).append(task)
-    seen = set[object]()
-    for row in reversed(rows):
-        if row.host_id is None or row.desired == "removed" or row.removed is not None or not is_wanted(row):
+    found, ranks = dict[object, _Scheduled](), dict[object, int]()
+    for rank, row in (yield from _candidates(state, host_id)):
+        yield
+        if _settings_of(state, row).get("every", "never") == "never":
             continue
-        volumes = volumes_of_container(state, row)
-        subject, slot = backup_key(row.host_id, volumes), (row.service_id or -row.id, row.number, row.sidekick)
-        if slot not in seen and not (volumes and subject in seen):
-            own = sorted(tasks.get(subject, ()), key=lambda each: -each.id)
+        written = volumes_of_container(state, row)
+        volumes = tuple(each for each in written if ranks.setdefault((row.host_id, each.name), rank) == rank)
+        if volumes or rank == 0:
+            key = backup_key(row.host_id or 0, volumes)
+            own = sorted(tasks.get(key, ()), key=lambda each: -each.id)
             good = next((each for each in own if each.finished is not None and not each.has_failed), None)
-            yield _Scheduled(row, _schedule_of(row.launch.labels), volumes, next(iter(own), None), good)
-        seen |= {slot, subject}
+            entry = _Scheduled(row, schedule_of(state, row), volumes, next(iter(own), None), good)
+            found.setdefault(key if volumes else row.id, entry)
+    return list(found.values())
 
 
-def _schedule_of(labels: Mapping[str, str]) -> BackupSchedule | str:
-    try:
-        return read_schedule(labels)
-    except ValueError as error:
-        return str(error)
-
-
-def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTask] | None:
+def next_backup(
+    state: State, host: Host, now: int, skipped: Collection[int] = ()
+) -> tuple[int, CreateVolumeTask] | None:
     """Return (due time, command) for a host's next scheduled backup, or None if there is none.
 
-    The caller must fill in the command's `uuid`.
+    The containers with the ids `skipped` are left out. The caller must fill in the command's `uuid`.
     """
     found = []
-    for each in () if state.cluster.is_paused else _scheduled(state, lambda row: row.host_id == host.id):
-        if isinstance(schedule := each.schedule, str) or not each.volumes:
+    for each in () if state.cluster.is_paused else finish(_scheduled(state, host.id)):
+        if isinstance(schedule := each.schedule, str) or not each.volumes or each.row.id in skipped:
             continue
         if any(is_held_volume(host, volume.name) or is_leaving_volume(host, volume.name) for volume in each.volumes):
             continue  # It would be refused, and keep the others waiting.
@@ -181,7 +213,7 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
     `message` says what is wrong, and `due` is the time since which a backup has been missing. Each healthy schedule
     yields None instead, so that the caller can let other tasks run.
     """
-    for each in _scheduled(state, lambda row: True):
+    for each in (yield from _scheduled(state)):
         due = each.row.created
         if each.last_good is not None and not isinstance(each.schedule, str):
             due = each.last_good.created + each.schedule.every_ms
@@ -191,13 +223,15 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
 def _problem_of(state: State, each: _Scheduled, now: int) -> str:
     if isinstance(each.schedule, str):
         return each.schedule
-    if repository_of(state, each.row.environment_id) is None:
+    if (repository := repository_of(state, each.row.environment_id)) is None:
         return NO_REPOSITORY
     if each.last is not None and each.last.has_failed:
         return f"the last one has failed: {each.last.message[:400]}"
     age = now - (each.last_good or each.row).created
-    if age <= 2 * each.schedule.every_ms + LATE_MS:
+    service = state.services.get(each.row.service_id or 0)
+    is_new = now - max(repository.backup_changed_at, service.backup_changed_at if service else 0) <= LATE_MS
+    if is_new or age <= 2 * each.schedule.every_ms + LATE_MS:
         return ""
     if not each.volumes:
-        return f"it has the label {BACKUP_LABEL}, but no data on its host: see Volumes in docs/services.md"
+        return "it has a backup schedule, but no data on its host: see Volumes in docs/services.md"
     return f"overdue, there was none for {age // 3_600_000} h"

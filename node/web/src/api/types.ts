@@ -201,6 +201,7 @@ export interface AzureConfig extends Resource {
 export interface BackupRepository extends Resource {
   readonly accessKey: string | null;
   readonly accountId: string | null;
+  readonly backup: Readonly<Record<string, string>> | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
@@ -2023,6 +2024,7 @@ export interface Service extends Resource {
   readonly accountId: string | null;
   readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
+  readonly backup: Readonly<Record<string, string>> | null;
   readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly createIndex: number | null;
   readonly created: string | null;

@@ -16,7 +16,7 @@ from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
 from node.plan.leader.builder import finish
 from node.state.resources.volumes import data_on_host
-from node.state.rules.backups import read_schedule
+from node.state.rules.backups import effective_settings, own_settings
 from node.state.secrets import keys_of
 from node.state.tables.volume_backups import MAX_OPEN
 from protocol.seal import new_private_key, public_of
@@ -165,18 +165,83 @@ def test_a_schedule_is_kept_tried_again_and_missed() -> None:
 )
 def test_a_wrong_label_is_an_alarm_and_deletes_nothing(name: str, value: str) -> None:
     labels = {"corral.backup": "1h", f"corral.backup{name}": value}
-    with pytest.raises(ValueError, match="corral"):
-        read_schedule(labels)
-    replica = with_database(**labels)
+    replica, settings = with_database(**labels), own_settings(None, labels)
+    created = c.CreateService(uuid="s", stack_id=1, name="new", launch=launch(), backup=settings)
+    for command in (created, c.UpdateService(id=1, backup=settings), c.SetBackupSchedule(id=1, backup=settings)):
+        with pytest.raises(RefusedError, match="the backup setting"):
+            replica.apply(command)
     assert next_backup(replica.state, replica.state.hosts[1], replica.now) is None
     (found,) = filter(None, problems_of_volume_backups(replica.state, replica.now))
-    assert (f"corral.backup{name}" in found.what, found.environment_id) == (True, 5)
+    assert f"a label corral.backup is wrong: the backup setting '{name[1:] or 'every'}'" in found.what
+    assert found.environment_id == 5
+
+
+def due_backups(replica: FakeReplica) -> dict[str, dict[str, int]]:
+    """Return the retention policy of each backup that h1 has scheduled, by its volumes."""
+    found, skipped = {}, list[int]()
+    while due := next_backup(replica.state, replica.state.hosts[1], replica.now, skipped):
+        found[" ".join(each.name for each in due[1].volumes)] = due[1].keep
+        skipped.append(due[1].container_id)
+    return found
+
+
+@pytest.mark.parametrize(
+    ("labels", "field", "kept"),
+    [
+        ({}, None, 1),
+        ({"corral.backup.keep": "2"}, None, 2),
+        ({"corral.backup.keep": "2"}, {"keep": "3"}, 3),
+        ({"corral.backup.keep": "2"}, {}, 1),
+        ({"corral.backup": "1h"}, {"every": "never"}, 0),
+        ({"corral.backup": "never"}, None, 0),
+    ],
+)
+def test_the_schedule_of_the_environment_applies_unless_a_service_says_otherwise(
+    labels: dict[str, str], field: dict[str, str] | None, kept: int
+) -> None:
+    replica = with_database(**labels)
+    before = replica.state.containers
+    replica.apply(c.SetBackupSchedule(id=1, backup={"every": "6h", "keep": "1"}))
+    replica.apply(c.UpdateService(id=1, backup=field))
+    assert due_backups(replica) == ({"db": {"last": kept}} if kept else {})
+    assert settled(replica.state).containers == before
+
+
+def test_mounting_a_volume_does_not_put_it_under_the_retention_of_the_environment() -> None:
+    replica = with_database(**{"corral.backup.keep": "100"})
+    replica.apply(c.SetBackupSchedule(id=1, backup={"every": "6h", "keep": "1"}))
+    state = with_service(replica.state, "other", launch=launch(data_volumes=("db:/db", "own:/own")))
+    assert due_backups(FakeReplica(settled(state))) == {"db": {"last": 100}, "own": {"last": 1}}
+
+
+def test_a_command_runs_only_in_the_container_for_which_it_was_given() -> None:
+    replica, settings = with_database(), {"every": "1h", "command": "dump"}
+    with pytest.raises(RefusedError, match="only a service"):
+        replica.apply(c.SetBackupSchedule(id=1, backup=settings))
+    replica.apply(c.UpdateService(id=1, backup=settings))
+    row, service = replica.state.containers[1], replica.state.services[1]
+    assert effective_settings(row, service, {}) == settings
+    assert effective_settings(replace(row, sidekick="log"), service, {}) == {"every": "1h", "command": ""}
+
+
+@pytest.mark.parametrize("kind", [c.SetBackupSchedule, c.UpdateService])
+def test_a_new_schedule_for_old_data_is_not_overdue_at_once(kind: Any) -> None:
+    replica = with_database()
+    replica.now += 100 * HOUR
+    replica.apply(kind(id=1, backup={"every": "1h"}))
+    assert not any(problems_of_volume_backups(replica.state, replica.now))
+    assert any(problems_of_volume_backups(replica.state, replica.now + 2 * LATE_MS))
 
 
 def test_restricted_members_have_no_say_in_backups() -> None:
     replica = with_database(**{"corral.backup": "1h"})
     scheduled = c.CreateService(uuid="s", stack_id=1, name="own", launch=launch(labels={"corral.backup": "1m"}))
-    for command in (task(), c.RemoveBackupRepository(id=1), scheduled):
+    changes = [c.UpdateService(id=1, backup=each) for each in ({}, {"every": "never"}, {"keep": "1"}, {"command": "x"})]
+    others = (
+        replace(scheduled, launch=launch(), backup={"keep": "1"}),
+        c.SetBackupSchedule(id=1, backup={"keep": "1"}),
+    )
+    for command in (task(), c.RemoveBackupRepository(id=1), scheduled, *changes, *others):
         with pytest.raises(RefusedError, match="your role restricted"):
             replica.apply(replace(command, is_restricted=True))
     replica.apply(c.UpdateService(id=1, scale=0, is_restricted=True))

@@ -8,7 +8,7 @@ from node.capabilities.catalog.templates.reading import is_wanted, read_catalog,
 from node.capabilities.catalog.templates.template import Template
 from node.compose.project import privileged_services
 from node.compose.questions import read_questions
-from node.state.rules.backups import read_schedule
+from node.state.rules.backups import own_settings, read_schedule
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE
 from tests.node.capabilities.catalog.templates.launching import LIBRARY, planned
 
@@ -36,7 +36,7 @@ def test_a_template_is_safe_as_it_is_proposed(template: Template) -> None:
     assert privileged_services(configs) == []
     for each in configs:
         assert not each.launch.ports
-        assert read_schedule(each.launch.labels).every_ms == 0
+        assert "every" not in own_settings(each.backup, each.launch.labels)
     assert all(each.generate and not each.default for each in read_questions(version.files) if each.type == "password")
 
 
@@ -51,6 +51,9 @@ def test_built_in_images_name_a_series() -> None:
 @each_template
 def test_one_answer_schedules_backups_of_all_data(template: Template) -> None:
     project = planned(read_version(LIBRARY, template, template.default_revision), BACKUP="1d")
-    launches = [each.config.launch for each in project.services.values()]
-    saved = {name for each in launches if read_schedule(each.labels).every_ms for name in each.named_volumes}
+    configs = [each.config for each in project.services.values()]
+    launches = [each.launch for each in configs]
+    saved = {
+        name for each in configs if read_schedule(each.backup or {}).every_ms for name in each.launch.named_volumes
+    }
     assert saved == {name for each in launches for name in each.named_volumes}

@@ -16,8 +16,8 @@
       default: <h1>It works</h1>
     - variable: BACKUP
       label: Back up every
-      description: A schedule needs a repository, see `node volume repository set --help`.
+      description: With inherit, the schedule of the environment applies, see `node volume schedule --help`.
       type: enum
-      options: [never, 1d, 6h, 1h]
-      default: never
+      options: [inherit, never, 1d, 6h, 1h]
+      default: inherit
       required: true
