@@ -37,7 +37,7 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 BackupMode = Literal["live", "paused", "stopped"]
-"""The state in which the containers that write to a volume are kept during its backup."""
+"""The state in which the containers that write to a volume are kept during its backup; the safest is last."""
 LIVE_WARNING = "taken live, so not crash-consistent: a database in it may be corrupt"
 """The warning that accompanies a snapshot of the mode `live`."""
 

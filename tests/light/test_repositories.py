@@ -65,3 +65,17 @@ def test_schedules_change_by_command_and_by_file_without_new_containers(light: L
     says(run_node("volume", "schedule", "shop/db", "--every", "daily", "--url", first.url), 1, "such as 30m")
     assert every("--inherit") == every() == "6h (environment)"
     assert [each["id"] for each in first.ask("GET", "/v1/containers").body["data"]] == ["1i1"]
+
+
+def test_the_mode_live_of_one_service_never_applies_to_another(light: LightCluster, tmp_path: Path) -> None:
+    first = light.found()
+    deploy(first, tmp_path, "{mode: live}")
+    succeeds(first, "service", "create", "shop/sql", "sql", "--volume", "rows:/data", "--steady", "0")
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "backups"))
+
+    def modes(*names: str) -> dict[str, str]:
+        run_node("volume", "backup", *names, "--url", first.url)  # It fails: these volumes have no files.
+        return {" ".join(each["volumes"]): each["mode"] for each in first.ask("GET", "/v1/volumetasks").body["data"]}
+
+    assert modes("shop") == {"shop_data": "live", "rows": "paused"}
+    assert modes("shop/db", "shop/sql")["rows shop_data"] == "paused"

@@ -17,7 +17,7 @@ from node.capabilities.volumes.plan.backups import HostVolume, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
-from node.state.rules.backups import MAX_COMMAND, container_settings, read_schedule
+from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
 
@@ -66,24 +66,26 @@ def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
 def _with_consistency(
     state: State, command: CreateVolumeTask, known: Sequence[HostVolume], data: Input
 ) -> CreateVolumeTask:
-    """Set a backup's mode and pre-backup command; defaults are those of a container that writes the volumes."""
+    """Set a backup's mode and pre-backup command; defaults are those of a container that writes to the volumes.
+
+    If the volumes have different modes, the safest applies.
+    """
 
     def rank(row: Container) -> tuple[bool, bool]:
         return row.desired == "running", bool(container_settings(row, state.services.get(row.service_id or 0)))
 
-    titles = set(data["volumes"])
-    rows = [
-        row for each in known if each.host.id == command.host_id and each.volume.title in titles for row in each.writers
-    ]
-    row = max(rows, key=rank, default=None)
-    if isinstance(wanted := schedule_of(state, row) if row else read_schedule({}), str):
-        raise ApiError("InvalidOption", f"{row and row.title}: {wanted}")
+    def schedule(row: Container | None) -> BackupSchedule:
+        if isinstance(found := schedule_of(state, row) if row else read_schedule({}), str):
+            raise ApiError("InvalidOption", f"{row and row.title}: {found}")
+        return found
+
+    rows = [max(each.writers, key=rank) for each in known if each.host.id == command.host_id and each.writers]
+    wanted = schedule(row := max(rows, key=rank, default=None))
+    mode = max((schedule(each).mode for each in rows), key=get_args(BackupMode).index, default=wanted.mode)
     pre_command = data.get("command")
     if pre_command is None:
         pre_command = wanted.command if row and row.desired == "running" else ""
-    return replace(
-        command, mode=data.get("mode") or wanted.mode, command=pre_command, container_id=row.id if row else 0
-    )
+    return replace(command, mode=data.get("mode") or mode, command=pre_command, container_id=row.id if row else 0)
 
 
 def _create(call: Call, data: Input) -> Creation:

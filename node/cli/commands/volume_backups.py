@@ -89,10 +89,30 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
     session.printer.one({"tasks": rows}, "\n".join(messages))
 
 
+def group_for_backup(known: Sequence[Json], names: Sequence[str]) -> list[set[tuple[str, str]]]:
+    """Return the (host id, volume) pairs that `names` stand for, in groups that are backed up at one instant.
+
+    Each service of a stack is a group, so that its own mode and command apply. All other names form one group. Groups
+    that share a volume are merged.
+    """
+    wanted: dict[tuple[str, str], set[tuple[str, str]]] = {}
+    for text in names:
+        of_stack = [(user, each) for each in known for user in each["users"] if user.startswith(f"{text}/")]
+        if not (found := [("", each) for each in _matching(known, text)] or of_stack):
+            raise _not_found_error(text, known)
+        for service, each in found:
+            wanted.setdefault((each["hostId"], service), set()).add((each["hostId"], each["volume"]))
+    groups: list[set[tuple[str, str]]] = []
+    for new in wanted.values():
+        groups = [*(each for each in groups if not each & new), new.union(*(each for each in groups if each & new))]
+    return groups
+
+
 @click.command(
     "backup",
     cls=CliCommand,
     examples=(
+        "node volume backup shop",
         "node volume backup shop_db",
         "node volume backup shop/db --command 'pg_dumpall >/data/all.sql'",
     ),
@@ -107,20 +127,15 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
 @connection_options()
 @pass_session
 def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None) -> None:
-    """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
+    """Back up volumes or folders of hosts, or all the data of a stack, a service (STACK/NAME) or a container.
 
     --mode and --command default to the settings that `node volume schedule SERVICE` shows. The default mode,
     paused, copies the data while the containers run, and pauses them only to copy what has changed since. The mode live
     never pauses them, and is not safe for databases.
     """
-    known, by_host = _list_volumes(session, find_repository(session)), dict[str, list[str]]()
-    for text in volumes:
-        if not (found := _matching(known, text)):
-            raise _not_found_error(text, known)
-        for each in found:
-            by_host.setdefault(each["hostId"], []).append(each["volume"])
+    groups = group_for_backup(_list_volumes(session, find_repository(session)), volumes)
     how = {"operation": "backup", "mode": mode, "command": command}
-    _run_tasks(session, [{**how, "hostId": key, "volumes": own} for key, own in by_host.items()])
+    _run_tasks(session, [{**how, "hostId": min(own)[0], "volumes": sorted(name for _, name in own)} for own in groups])
 
 
 @click.command("snapshots", cls=CliCommand, examples=("node volume snapshots", "node volume snapshots shop_db"))

@@ -1,6 +1,6 @@
-"""Which snapshot a rescue takes."""
+"""Which snapshot a rescue takes, and which volumes a backup takes together."""
 
-from node.cli.commands.volume_backups import pick_rescue_snapshot
+from node.cli.commands.volume_backups import group_for_backup, pick_rescue_snapshot
 
 DB = {"volume": "db", "host": "h2"}
 
@@ -11,3 +11,10 @@ def test_a_rescue_takes_no_snapshot_of_another_environment_for_a_backup() -> Non
     assert pick_rescue_snapshot([other], [DB], DB, "ours") is None
     assert pick_rescue_snapshot([own, other], [DB], DB, "ours") == own
     assert pick_rescue_snapshot([own, {**own, "time": 10**12, "isTorn": True}], [DB], DB, "ours") == own
+
+
+def test_a_stack_is_backed_up_service_by_service_and_each_volume_once() -> None:
+    users = {"data": "shop/db", "wal": "shop/db shop/archive", "old": "shop/archive", "up": "shop/web", "x": "shop2/db"}
+    known = [{**DB, "hostId": "1h2", "volume": name, "name": name, "users": own.split()} for name, own in users.items()]
+    groups = group_for_backup(known, ["shop"])
+    assert [{name for _, name in each} for each in groups] == [{"data", "wal", "old"}, {"up"}]
