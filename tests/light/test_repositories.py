@@ -54,6 +54,7 @@ def test_schedules_change_by_command_and_by_file_without_new_containers(light: L
     first = light.found()
     deploy(first, tmp_path, "{every: inherit, mode: live}")
     assert every() == "never (default)"
+    assert "No problems.\nnotice: shop/db has data" in succeeds(first, "problems")
     succeeds(first, "volume", "repository", "set", str(tmp_path / "old"))
     succeeds(first, "volume", "schedule", "--every", "6h")
     succeeds(first, "volume", "repository", "set", str(tmp_path / "new"), "--yes")

@@ -20,7 +20,7 @@ def may_see_problem(call: Call, row: Problem) -> bool:
 
 async def fetch_problems(call: Call) -> Sequence[Problem]:
     """Return all current problems of the cluster, not yet filtered by `may_see_problem`."""
-    return await call.node.problems.current()
+    return await call.node.problems.with_notices()
 
 
 def _cause_of(call: Call, row: Problem) -> str | None:

@@ -11,7 +11,7 @@ from typing import get_args
 import msgspec
 
 from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, mark_failing_targets
-from node.capabilities.monitoring.plan.problems.problem import Problem, Severity
+from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.capabilities.monitoring.plan.usage_history import UsageReading
 from node.config import VERSION
 from node.model import Container, Host, Service, State
@@ -203,7 +203,7 @@ def _service_series(scrape: Scrape) -> Iterator[Series]:
 
 def _problem_series(scrape: Scrape) -> Iterator[Series]:
     shown = [row for row in scrape.problems if row.concerns(scrape.scope, is_admin=scrape.scope is None)]
-    for severity in get_args(Severity):
+    for severity in ("critical", "warning"):
         yield "corral_problems", {"severity": severity}, sum(row.severity == severity for row in shown)
     for row in shown:
         if row.cause is None:

@@ -39,7 +39,7 @@ class ProblemList:
         self._expiries: dict[str, int | None] = {}
         """Expiry time of each uploaded certificate, by its PEM."""
         self.latest: Sequence[Problem] = ()
-        """What `current` has returned last."""
+        """What `with_notices` has returned last."""
 
     def local_view(self) -> LocalView:
         """Return this node's observations from `view`, combined with the nodes from `lost`."""
@@ -47,6 +47,10 @@ class ProblemList:
 
     async def current(self) -> Sequence[Problem]:
         """Return the problems, the worst first, each followed by those that it causes."""
+        return [each for each in await self.with_notices() if each.severity != "notice"]
+
+    async def with_notices(self) -> Sequence[Problem]:
+        """Return the problems of `current`, followed by the notices, which alerts and metrics leave out."""
         async with self._lock:
             state, view, now = self._replica.state, self.local_view(), self._now_ms()
             old = self._cached_inputs

@@ -26,20 +26,20 @@ _COLUMNS = [Column(name.upper(), itemgetter(name)) for name in ("severity", "kin
 def command(session: ApiSession) -> None:
     """List all that is wrong now, the worst first.
 
-    Exits 0 if all is well, 4 if there are problems, and 1 if it could not ask.
+    Exits 0 if all is well, 4 if there are problems, and 1 if it could not ask. Notices do not count as problems.
     """
     session.client.warns_if_stale = False  # The problem list already reports staleness.
     printer = session.printer
     rows = list_problems(session)
     check_filters(printer.filters, rows, _COLUMNS)
     rows = [row for row in rows if matches(row, printer.filters, _COLUMNS)]
+    is_well = all(row["severity"] == "notice" for row in rows)
     if printer.json or printer.yaml or printer.quiet or printer.template is not None:
         printer.rows(_COLUMNS, rows)
     else:
-        click.echo(
-            with_program_name("\n".join(render_problems(rows, colour=printer.colour) or ["No problems."])), color=True
-        )
-    if rows:
+        lines = [*(["No problems."] if is_well else []), *render_problems(rows, colour=printer.colour)]
+        click.echo(with_program_name("\n".join(lines)), color=True)
+    if not is_well:
         raise click.exceptions.Exit(HAS_PROBLEMS)
 
 
@@ -58,6 +58,9 @@ def render_problems(rows: Sequence[Json], *, colour: bool) -> list[str]:
         what = clean(row["what"])
         if row["cause"] in shown:
             lines.append(f"   so: {what}")
+            continue
+        if row["severity"] == "notice":
+            lines += [f"notice: {what}", f"   try: {clean(row['advice'])}"]
             continue
         is_critical = row["severity"] == "critical"
         head = f"{'!!' if is_critical else ' !'} {what}"

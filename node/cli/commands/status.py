@@ -113,11 +113,13 @@ def _releases(hosts: list[Json]) -> str:
 
 def _render_problems(cluster: Json, *, colour: bool) -> list[str]:
     """Render the first problems, followed by alarms and advice that are not on the problem list."""
-    problems = cluster["problems"]
+    problems = [each for each in cluster["problems"] if each["severity"] != "notice"]
     notes = [*open_access_alarms(cluster), *((cluster.get("authority") or {}).get("advice") or ())]
     lines = [f"{'Problems':<12} {len(problems) or 'none'}"]
     lines += render_problems(problems[:MAX_SHOWN], colour=colour)
     lines += ["   `node problems` lists the others"] if len(problems) > MAX_SHOWN else []
+    if notices := len(cluster["problems"]) - len(problems):
+        lines.append(f"{'Notices':<12} {notices}: see `node problems`")
     return lines + [paint(clean(text), "alarm") if colour else f"!! {clean(text)}" for text in notes]
 
 

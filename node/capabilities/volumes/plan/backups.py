@@ -207,6 +207,17 @@ def _is_on_trial(state: State, row: Container) -> bool:
     return upgrade is not None and bool(upgrade.roll_back_after_ms or upgrade.monitor_ms)
 
 
+def unscheduled_data(state: State) -> Iterator[Container | None]:
+    """Yield the containers of services with data that no schedule covers, unless a user has chosen `never`.
+
+    None lets the caller run other tasks.
+    """
+    covered = {(each.row.host_id, one.name) for each in (yield from _scheduled(state)) for one in each.volumes}
+    for _, row in (yield from _candidates(state, None)):
+        volumes = volumes_of_container(state, row) if row.service_id and "every" not in _settings_of(state, row) else ()
+        yield row if any((row.host_id, each.name) not in covered for each in volumes) else None
+
+
 def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, int] | None]:
     """Yield `(container, message, due)` for each container whose scheduled backups are failing.
 

@@ -17,7 +17,9 @@ interface Feed {
 
 const feed = signal<Feed>({ rows: [], state: "asking" });
 
-export const problems = computed(() => feed.value.rows);
+export const problems = computed(() => feed.value.rows.filter((row) => row.severity !== "notice"));
+/** Advice that does not count as a problem. */
+export const notices = computed(() => feed.value.rows.filter((row) => row.severity === "notice"));
 
 /** Whether the list is known to be true now: only then does an empty one mean that all is well. */
 export const certainty = computed(() => (isReadOnly.value || isSignedOut.value ? "failed" : feed.value.state));

@@ -9,7 +9,9 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.capabilities.monitoring.plan.problems.cluster import problems_of_volume_backups
+from node.capabilities.monitoring.plan.problems.cluster import notices_of_unscheduled_data, problems_of_volume_backups
+from node.capabilities.monitoring.plan.problems.problem import LocalView
+from node.capabilities.monitoring.problem_list import ProblemList
 from node.capabilities.volumes.plan.backups import FIRST_MS, LATE_MS, RETRY_MS, next_backup, volumes_in
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, TaskVolume
 from node.model.sealing import copy_key, seal_secret
@@ -231,6 +233,17 @@ def test_a_new_schedule_for_old_data_is_not_overdue_at_once(kind: Any) -> None:
     replica.apply(kind(id=1, backup={"every": "1h"}))
     assert not any(problems_of_volume_backups(replica.state, replica.now))
     assert any(problems_of_volume_backups(replica.state, replica.now + 2 * LATE_MS))
+
+
+@pytest.mark.parametrize("kind", [c.SetBackupSchedule, c.UpdateService])
+@pytest.mark.parametrize("every", ["1d", "never"])
+async def test_data_is_a_notice_without_an_alert_until_someone_decides_on_backups(kind: Any, every: str) -> None:
+    replica = FakeReplica(settled(with_service(with_database().state, "without-data")))
+    problems = ProblemList(replica, replica.now_ms, frozenset, lambda: LocalView.of(replica))
+    (notice,) = {*await problems.with_notices()} - {*await problems.current()}
+    assert (notice.severity, notice.subject.name) == ("notice", "shop/db")
+    replica.apply(kind(id=1, backup={"every": every}))
+    assert not any(notices_of_unscheduled_data(replica.state))
 
 
 def test_restricted_members_have_no_say_in_backups() -> None:

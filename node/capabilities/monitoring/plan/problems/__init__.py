@@ -45,6 +45,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         cluster.problems_of_certificates(state, view, now),
         cluster.problems_of_receivers(state),
         cluster.problems_of_volume_backups(state, now),
+        cluster.notices_of_unscheduled_data(state),
     ):
         if each is None:
             yield
@@ -65,5 +66,5 @@ def _in_order(problems: Mapping[str, Problem]) -> list[Problem]:
     return [each for group in groups.values() for each in group]
 
 
-def _rank(problem: Problem) -> tuple[bool, int, int, str]:
-    return problem.severity != "critical", _RANK[problem.kind], problem.since, problem.key
+def _rank(problem: Problem) -> tuple[bool, bool, int, int, str]:
+    return problem.severity != "critical", problem.severity == "notice", _RANK[problem.kind], problem.since, problem.key

@@ -16,10 +16,11 @@ from node.capabilities.monitoring.plan.problems.problem import (
     key_of_text,
 )
 from node.capabilities.state_backups.plan import explain_state_backups
-from node.capabilities.volumes.plan.backups import failing_backups
+from node.capabilities.volumes.plan.backups import failing_backups, unscheduled_data
 from node.model import State, host_of_node
 from node.plan.authority import describe_progress
 from node.plan.host.problems import read_only_nodes
+from node.state.tables.backup_repositories import repository_of
 
 DAY_MS = 86_400_000
 EXPIRES_SOON_MS = 14 * DAY_MS
@@ -145,6 +146,22 @@ def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | Non
             )
             what = f"the backup of {row.title} on {state.hosts[row.host_id or 0].name}: {why}"
             yield _warning(key, "backup", what, "see `node volume tasks`", since, subject, row.environment_id)
+
+
+def notices_of_unscheduled_data(state: State) -> Iterator[Problem | None]:
+    """Yield a notice for each service whose data has no backup schedule; None lets other tasks run."""
+    for container in unscheduled_data(state):
+        yield None
+        if container is not None and (row := state.services.get(container.service_id or 0)) is not None:
+            name, where = f"{state.stacks[row.stack_id].name}/{row.name}", f"--env 1a{row.environment_id}"
+            advice = (
+                "" if repository_of(state, row.environment_id) else "see `node volume repository set --help`; then "
+            )
+            advice += f"`node volume schedule --every 1d {where}`; "
+            advice += f"if it needs none, `node volume schedule {name} --every never {where}`"
+            what, subject = f"{name} has data, and no scheduled backup", ProblemSubject("service", row.id, name)
+            found = _warning(f"no-backup-{row.id}", "backup", what, advice, row.created, subject, row.environment_id)
+            yield replace(found, severity="notice")
 
 
 def problems_of_receivers(state: State) -> Iterator[Problem]:

@@ -15,8 +15,11 @@ from protocol.ids import NodeId
 MAX_AFFECTED = 10
 """Maximum number of names in `Problem.affects`."""
 
-Severity = Literal["critical", "warning"]
-"""`critical` means that something is down or accepts no changes; `warning` means that this may happen."""
+Severity = Literal["critical", "warning", "notice"]
+"""`critical` means that something is down or accepts no changes; `warning` means that this may happen.
+
+A `notice` is only advice: it causes no alert, and the cluster counts as well.
+"""
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",

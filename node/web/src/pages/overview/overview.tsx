@@ -15,7 +15,7 @@ import { common } from "../../words/common.ts";
 import { formatAgo, formatBytes, formatNumber, formatTime, speak } from "../../words/index.ts";
 import { FirstSteps } from "../environments/help.tsx";
 import { DomainLink } from "../services/service-domains.tsx";
-import { ProblemList } from "./problem-list.tsx";
+import { NoticeList, ProblemList } from "./problem-list.tsx";
 
 const words = speak(
   {
@@ -86,6 +86,7 @@ export default function Overview() {
     >
       <div class="overview">
         {(!isNew || hosts.length > 0 || problems.value.length > 0) && <ProblemList />}
+        <NoticeList />
         {isNew && <FirstSteps />}
         {isLoaded && hasWork && <Totals hosts={hosts} isCattle={!tab} />}
         {isLoaded && (hasWork || hosts.length > 0) && (

@@ -6,7 +6,7 @@ import type { Problem } from "../../api/types.ts";
 import { clock, inEnvironment, isAdmin, orchestration, store } from "../../context.ts";
 import { Icon } from "../../parts/icon.tsx";
 import { Message } from "../../parts/message.tsx";
-import { byCause, certainty, headlineOf, problems } from "../../parts/problem-feed.ts";
+import { byCause, certainty, headlineOf, notices, problems } from "../../parts/problem-feed.ts";
 import { problemWords, Severity } from "../../parts/problem-strip.tsx";
 import { count, formatAgo, formatTime, localTimes, speak } from "../../words/index.ts";
 import { type Alerting, alertWords, Silence, silencedUntil, useAlerting } from "./silences.tsx";
@@ -24,6 +24,7 @@ const words = speak(
     advice: "Try",
     effects: (n: number) => count(n, "consequence"),
     why: "Detail",
+    notices: (n: number) => count(n, "notice"),
     setUp: "Set up alerts",
     silenced: (time: string) => `Silenced until ${time}`,
   },
@@ -39,6 +40,7 @@ const words = speak(
     advice: "建议",
     effects: (n: number) => `由此引起 ${n} 个问题`,
     why: "详情",
+    notices: (n: number) => `${n} 条提示`,
     setUp: "设置告警",
     silenced: (time: string) => `静默至 ${time}`,
   },
@@ -76,6 +78,26 @@ export function ProblemList() {
         ))}
       </ul>
     </section>
+  );
+}
+
+/** The notices, folded. */
+export function NoticeList() {
+  if (notices.value.length === 0) return null;
+  return (
+    <details>
+      <summary class="soft">{words.notices(notices.value.length)}</summary>
+      <ul class="stack">
+        {notices.value.map((row) => (
+          <li key={row.id}>
+            <Linked row={row} text={row.what} />
+            <p class="soft">
+              <Message text={row.advice ?? ""} />
+            </p>
+          </li>
+        ))}
+      </ul>
+    </details>
   );
 }
 
