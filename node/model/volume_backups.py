@@ -29,6 +29,12 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The backup settings for all data of the environment (node.state.rules.backups)."""
     backup_changed_at: Annotated[int, Since(5)] = 0
     """When `backup` last changed.  A new schedule is not overdue for the time before."""
+    checked_at: Annotated[int, Since(5)] = 0
+    """When the last `restic check` ended; 0 if there was none."""
+    check_failure: Annotated[str, Since(5)] = ""
+    """Why that check failed; empty if it passed."""
+    passed_checks: Annotated[int, Since(5)] = 0
+    """How many checks have passed.  It selects the data that the next one reads, so a failed part is read again."""
 
     @property
     def secret_purpose(self) -> str:
@@ -65,7 +71,8 @@ class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
     environment_id: int
     host_id: int
-    operation: Literal["backup", "restore"]
+    operation: Annotated[Literal["backup", "restore", "check"], Since(5, ("check",))]
+    """What the host does.  A `check` verifies the repository, and has no volumes."""
     volumes: tuple[TaskVolume, ...]
     mode: BackupMode = "live"
     command: str = ""

@@ -72,6 +72,7 @@ def _backups(state: State) -> Choices:
     for row in _live(state.backup_repositories):
         volumes = (TaskVolume(title="rows", name="rows", snapshot="0" * 8),)
         yield c.CreateVolumeTask, {"host_id": 1, "dead_host_id": 0, "volumes": volumes, **place}
+        yield c.CreateVolumeTask, {"host_id": 1, "dead_host_id": 0, "operation": "check", "volumes": (), **place}
         yield c.SetBackupSchedule, {"id": row.id, "backup": {} if row.backup else {"every": "6h"}}
         yield c.RemoveBackupRepository, {"id": row.id}
     for task in state.volume_tasks.values():

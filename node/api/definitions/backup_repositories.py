@@ -11,7 +11,7 @@ from node.api.definitions.common import account_of, common_fields, common_values
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.api.definitions.stacks import environment_for_new
-from node.capabilities.volumes.plan.backups import HostVolume, volumes_in
+from node.capabilities.volumes.plan.backups import HostVolume, check_command, volumes_in
 from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
 from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository, SetBackupSchedule
 from node.http.server.errors import ApiError
@@ -52,6 +52,7 @@ class VolumeList(msgspec.Struct, frozen=True):
 def _values(call: Call, row: BackupRepository) -> Values:
     message = PASSWORD_LOST if row.secret is None and row.removed is None else None
     values = common_values(row, kind="backupRepository", owner=row.environment_id, state=row.state, message=message)
+    values = {**values, "checked": row.checked_at or None, "checkFailure": row.check_failure or None}
     return {**values, **dict.fromkeys(_KEYS), "backup": row.backup, "location": row.location}
 
 
@@ -74,6 +75,12 @@ def _create(call: Call, data: Input) -> Creation:
 
 def _update(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
     return msgspec.convert({"id": row.id, "backup": data.get("backup", row.backup) or {}}, SetBackupSchedule)
+
+
+def _check(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
+    if (command := check_command(call.state, row.environment_id)) is None:
+        raise ApiError("Conflict", "no host of the environment is up: see `node host ls`")
+    return msgspec.structs.replace(command, uuid=call.new_uuid())
 
 
 def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> AnyCommand:
@@ -117,6 +124,8 @@ BACKUP_REPOSITORY = Definition(
             UPDATE | NULLABLE,
             description="the backup settings for all data of the environment: `every`, `keep`, `mode`",
         ),
+        "checkFailure": define("string", NULLABLE, is_filter=False, description="why the last check failed, if it did"),
+        "checked": define("date", NULLABLE, description="when the last `restic check` ended"),
         "location": define(
             "string",
             CREATE | REQUIRED,
@@ -135,6 +144,7 @@ BACKUP_REPOSITORY = Definition(
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
+        Action("check", _ACTIVE, output="volumeTask", command=_check),
         Action("remove", _ACTIVE, output="backupRepository", command=_remove),
         Action("snapshots", _ACTIVE, input="snapshotListInput", output="snapshotList", answer=_snapshots, status=200),
         Action("volumes", _ACTIVE, output="backupVolumeList", answer=_volumes, status=200),

@@ -1,4 +1,4 @@
-"""The API resource `volumeTask`: one backup or restore of volumes, which their host carries out."""
+"""The API resource `volumeTask`: one backup, restore or repository check, which a host carries out."""
 
 from collections.abc import Sequence
 from typing import get_args
@@ -141,7 +141,7 @@ VOLUME_TASK = Definition(
             options=get_args(BackupMode),
             description="the state in which the containers that write to the volumes are kept during a backup",
         ),
-        "operation": define("enum", CREATE | REQUIRED, options=("backup", "restore")),
+        "operation": define("enum", CREATE | REQUIRED, options=("backup", "restore", "check")),
         "snapshots": define(
             "map[string]",
             CREATE | NULLABLE,

@@ -1,14 +1,16 @@
 """`volume repository`: configure the restic repository that stores an environment's volume backups."""
 
+import math
 import secrets
 from typing import Any, TextIO
 
 import click
 
 from node.cli.errors import CliError
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliGroup
-from node.cli.options import connection_options, output_options, wait_options
-from node.cli.output import clean
+from node.cli.options import connection_options, follow_options, output_options, wait_options
+from node.cli.output import clean, message_of
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
@@ -22,7 +24,7 @@ _VARIABLES = {"accessKey": "AWS_ACCESS_KEY_ID", "secretKey": "AWS_SECRET_ACCESS_
     "repository", cls=CliGroup, examples=("node volume repository set /mnt/backups", "node volume repository show")
 )
 def repository() -> None:
-    """Set, show and remove the restic repository that has the environment's backups."""
+    """Set, show, check and remove the restic repository that has the environment's backups."""
 
 
 def find_repository(session: ApiSession) -> Json:
@@ -107,6 +109,25 @@ def show(session: ApiSession, check: bool) -> None:
     row = find_repository(session)
     status = f"can be opened; snapshots: {len(snapshots_in(session, row))}" if check else row["transitioningMessage"]
     session.printer.one(row, clean(": ".join(filter(None, (row["location"], status)))))
+
+
+@repository.command("check", examples=("node volume repository check", "node volume repository check --no-wait"))
+@follow_options(math.inf)
+@output_options()
+@connection_options()
+@pass_session
+def check_(session: ApiSession) -> None:
+    """Look for damage in the repository with `restic check`. A host also does that once a week."""
+    row = session.act("repository", find_repository(session)["id"], "check")
+
+    def poll() -> PollResult[None]:
+        row.update(session.client.get(session.path("task", row["id"])))
+        return PollResult(None, row["transitioning"] != "yes", [clean(message_of(row) or "waiting for the host")])
+
+    follow(session, poll, "the check", "see `node volume tasks`", default_timeout=math.inf)
+    if row["state"] == "error":
+        raise CliError("the check has failed", clean(message_of(row)), "see Backups of volumes in docs/recovery.md")
+    session.printer.one(row, clean(message_of(row) or f"{row['id']} has begun"))
 
 
 @repository.command("rm", examples=("node volume repository rm", "node volume repository rm --yes"))

@@ -5,7 +5,7 @@ import re
 from msgspec.structs import replace
 
 from node.commands import RemoveBackupRepository, SetBackupRepository, SetBackupSchedule
-from node.model import BackupRepository, Done, RefusedError, State
+from node.model import BackupRepository, Done, RefusedError, State, VolumeTask
 from node.state.handlers import handles
 from node.state.rules.backups import check_backup_settings
 from node.state.secrets import check_secret, drop_unused_keys
@@ -70,6 +70,12 @@ def set_schedule(txn: Txn, command: SetBackupSchedule) -> Done:
     if command.backup != row.backup:
         txn.put(replace(row, backup=command.backup, backup_changed_at=txn.at))
     return Done("backupRepository", row.id)
+
+
+def record_check(txn: Txn, task: VolumeTask, failure: str) -> None:
+    """Store the outcome of a check, unless the repository has been replaced since the check was requested."""
+    if (row := repository_of(txn, task.environment_id)) is not None and row.created <= task.created:
+        txn.put(replace(row, checked_at=txn.at, check_failure=failure, passed_checks=row.passed_checks + (not failure)))
 
 
 @handles(RemoveBackupRepository)

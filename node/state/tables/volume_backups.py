@@ -25,7 +25,7 @@ from node.state.resources.volumes import (
     trim_volumes,
 )
 from node.state.rules.backups import MAX_COMMAND
-from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
+from node.state.tables.backup_repositories import NO_REPOSITORY, record_check, repository_of
 from node.state.tables.environments import live_environment
 from node.state.tables.hosts import host_by_node, remove_host
 from node.state.txn import Txn
@@ -60,7 +60,8 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
         raise RefusedError("Conflict", NO_REPOSITORY)
     if not host.up:
         raise RefusedError("Conflict", f"{host.name} is down: if that is for good, see `node volume rescue --help`")
-    if not 0 < len(command.volumes) <= MAX_TASK_VOLUMES or len(command.command) > MAX_COMMAND:
+    counts = range(1) if command.operation == "check" else range(1, MAX_TASK_VOLUMES + 1)
+    if len(command.volumes) not in counts or len(command.command) > MAX_COMMAND:
         limits = f"1 to {MAX_TASK_VOLUMES} volumes, and a command of at most {MAX_COMMAND} characters"
         raise RefusedError("MaxLimitExceeded", f"a backup or a restore has {limits}", "volumes")
     for each in command.volumes:
@@ -188,6 +189,8 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
         _assign_restored_volumes(txn, row, host)
         if dead is not None:
             remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
+    if row.operation == "check" and state != "running":
+        record_check(txn, row, (message or "no reason is known") if state == "failed" else "")
     finished = None if state == "running" else txn.at
     txn.put(
         replace(row, started=row.started or txn.at, finished=finished, has_failed=state == "failed", message=message)

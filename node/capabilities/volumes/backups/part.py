@@ -1,7 +1,7 @@
-"""Runs this host's volume tasks (backups and restores) one at a time, and creates the scheduled backup tasks.
+"""Runs this host's volume tasks (backups, restores and repository checks) one at a time, and creates scheduled ones.
 
-A task that a restart of the daemon has interrupted is marked as failed and is never resumed, because containers may
-have written to the data in the meantime.
+A backup or restore that a restart of the daemon has interrupted is marked as failed and is never resumed, because
+containers may have written to the data in the meantime. An interrupted check begins again.
 """
 
 import logging
@@ -18,9 +18,9 @@ from msgspec.structs import replace
 
 from node.capabilities.volumes.backups.copying import VolumeTaskRun, kept_suffix
 from node.capabilities.volumes.backups.quiescing import Quiescer
-from node.capabilities.volumes.backups.restic import ResticError, open_repository
-from node.capabilities.volumes.plan.backups import next_backup
-from node.commands import ReportVolumeTask
+from node.capabilities.volumes.backups.restic import VERIFIED_PARTS, ResticError, open_repository
+from node.capabilities.volumes.plan.backups import due_check, next_backup
+from node.commands import CreateVolumeTask, ReportVolumeTask
 from node.model import Host, RefusedError, VolumeTask, host_of_node
 from node.model.volume_backups import REPLACING
 from node.parts import Part
@@ -100,14 +100,16 @@ class VolumeBackups:
             return RETRY
         if (task := self._next_task(host.id)) is not None:
             if self._outcome is None or self._outcome.id != task.id:
-                self._outcome = await self._carry_out(task)
-            await self.replica.submit(self._outcome)
+                self._outcome = await (self._check(task) if task.operation == "check" else self._carry_out(task))
+            if self._outcome is not None:
+                await self.replica.submit(self._outcome)
             return 0.0
         return IDLE if repository_of(state, host.environment_id) is None else await self._follow_schedules(host)
 
     def _next_task(self, host_id: int) -> VolumeTask | None:
-        """Return the task that has begun, else the oldest restore, else the oldest backup."""
+        """Return the task that has begun, else the oldest restore, else the oldest backup; a check comes last."""
         tasks = self._open_tasks(host_id)
+        tasks = [row for row in tasks if row.operation != "check"] or tasks
         return min(tasks, key=lambda row: (row.started is None, row.operation != "restore", row.id), default=None)
 
     def _open_tasks(self, host_id: int) -> list[VolumeTask]:
@@ -119,19 +121,46 @@ class VolumeBackups:
         due_at, command = next_backup(self.replica.state, host, now, self._refused) or (0, None)
         if command is None or due_at > now:
             self._refused.clear()
+            if (check := due_check(self.replica.state, host, now)) is not None:
+                with suppress(RefusedError):  # As long as some hosts run a release without checks.
+                    await self._create(check)
             return SCHEDULE_POLL_INTERVAL if command is None else min(SCHEDULE_POLL_INTERVAL, (due_at - now) / 1000)
         try:
-            await self.replica.submit(replace(command, uuid=f"{self.rng.getrandbits(128):032x}"))
+            await self._create(command)
         except RefusedError as error:
-            log.info("the cluster refuses a scheduled %s: %s", command.operation, error)
+            log.info("the cluster refuses a scheduled backup: %s", error)
             self._refused.add(command.container_id)
         return 0.0
+
+    async def _create(self, command: CreateVolumeTask) -> None:
+        await self.replica.submit(replace(command, uuid=f"{self.rng.getrandbits(128):032x}"))
 
     def _report(self, task: VolumeTask, state: Literal["running", "done", "failed"], message: str) -> ReportVolumeTask:
         return ReportVolumeTask(node=self.me, id=task.id, state=state, message=message[:MAX_MESSAGE_CHARS])
 
     async def _report_progress(self, task: VolumeTask, message: str) -> None:
         await self.replica.submit(self._report(task, "running", message))
+
+    async def _check(self, task: VolumeTask) -> ReportVolumeTask | None:
+        """Check the repository; return None as soon as the check is canceled or this host gets another task."""
+
+        async def give_way() -> None:
+            while (first := self._next_task(task.host_id)) is not None and first.id == task.id:
+                await self.wakeup.wait(at_most=IDLE)
+            nursery.cancel_scope.cancel()
+
+        await self._report_progress(task, "checking the repository")
+        outcome, row = None, repository_of(self.replica.state, task.environment_id)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(give_way)
+            try:
+                restic = open_repository(self.replica.state, task.environment_id, self.seal_private, self.cache)
+                part = 1 + (row.passed_checks if row else 0) % VERIFIED_PARTS
+                outcome = self._report(task, "done", await restic.verify(part))
+            except (ResticError, OSError) as error:
+                outcome = self._report(task, "failed", str(error))
+            nursery.cancel_scope.cancel()
+        return outcome
 
     async def _carry_out(self, task: VolumeTask) -> ReportVolumeTask:
         if task.started is not None:

@@ -31,6 +31,9 @@ MAX_ERRORS = 4096
 MAX_REASON = 300
 """Most characters of that reason in an error message."""
 CHECK_TIMEOUT = 20.0
+VERIFY_TIMEOUT = 4 * 3600.0
+VERIFIED_PARTS = 50
+"""One verification downloads one of this many parts of a repository's data."""
 LOCK_RETRY = 5.0
 """Seconds between attempts while the repository is locked."""
 MISSING = "restic is not installed on this host: `apt-get install restic`"
@@ -93,6 +96,22 @@ class Restic:
             if not may_create or not any(words in str(error) for words in _NO_REPOSITORY_YET):
                 raise
             await self.run("init", timeout=CHECK_TIMEOUT)
+
+    async def verify(self, part: int) -> str:
+        """Run `restic check`, reading the data of `part` (1 to VERIFIED_PARTS); return a summary or raise ResticError.
+
+        The check's lock would hold up the backups of all hosts. It is taken only to confirm an error, which a
+        concurrent prune may have caused.
+        """
+        await self.check()
+        words = ("check", "--quiet", f"--read-data-subset={part}/{VERIFIED_PARTS}")
+        try:
+            await self.run("--no-lock", *words, timeout=VERIFY_TIMEOUT)
+        except ResticError as error:
+            if error.status is None:
+                raise
+            await self.run(*words, timeout=VERIFY_TIMEOUT)
+        return f"no errors in the structure of the repository, nor in part {part} of {VERIFIED_PARTS} of its data"
 
     async def run(
         self,

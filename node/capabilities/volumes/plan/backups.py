@@ -28,6 +28,10 @@ RETRY_MS = 900_000
 """Longest time from the creation of a scheduled backup that has failed until the next attempt."""
 LATE_MS = 3_600_000
 """A backup is overdue when the last successful backup is older than two intervals plus this time."""
+CHECK_INTERVAL_MS = 7 * 86_400_000
+"""Time between two checks of a repository."""
+CHECK_RETRY_MS = 86_400_000
+"""Time until the first check of a repository, and until the next one after a check that has not passed."""
 
 
 class HostVolume(msgspec.Struct, frozen=True):
@@ -198,6 +202,33 @@ def next_backup(
         )
         found.append((now if since > now + wait else since + wait, command))  # The clock may have been set back.
     return min(found, key=lambda each: each[0], default=None)
+
+
+def check_command(state: State, environment_id: int) -> CreateVolumeTask | None:
+    """Return the command, without `uuid`, that checks an environment's repository; None if no host is up.
+
+    It goes to the host with the latest successful task, which is known to have restic and to reach the repository.
+    """
+    succeeded = {row.host_id: row.id for row in state.volume_tasks.values() if row.finished and not row.has_failed}
+    hosts = (
+        row.id for row in state.hosts.values() if row.environment_id == environment_id and row.up and not row.removed
+    )
+    if (host_id := max(hosts, key=lambda each: (succeeded.get(each, 0), -each), default=None)) is None:
+        return None
+    return CreateVolumeTask(uuid="", environment_id=environment_id, host_id=host_id, operation="check", volumes=())
+
+
+def due_check(state: State, host: Host, now: int) -> CreateVolumeTask | None:
+    """Return the command for the regular check of the repository, if that is due and is this host's duty."""
+    if (row := repository_of(state, host.environment_id)) is None or state.cluster.is_paused:
+        return None
+    tasks = (each for each in state.volume_tasks.values() if each.environment_id == row.environment_id)
+    tried_at = max([row.created, *(each.created for each in tasks if each.operation == "check")])
+    has_passed = row.checked_at and not row.check_failure
+    if now < tried_at + CHECK_RETRY_MS or (has_passed and now < row.checked_at + CHECK_INTERVAL_MS):
+        return None
+    command = check_command(state, host.environment_id)
+    return command if command is not None and command.host_id == host.id else None
 
 
 def _is_on_trial(state: State, row: Container) -> bool:

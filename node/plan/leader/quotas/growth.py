@@ -329,9 +329,9 @@ def _pull_report(state: State, command: c.ReportPull | c.GiveUpPull) -> Growth:
 
 
 def _volume_task_report(state: State, command: c.ReportVolumeTask | c.CancelVolumeTask) -> Growth:
-    """A restore gives its volumes to a host."""
+    """A restore gives its volumes to a host, and a check copies its message to the repository."""
     row = state.volume_tasks.get(command.id)
-    return NOTHING if row is None else Growth(row.environment_id, size_of(command) + 2 * size_of(row.volumes))
+    return NOTHING if row is None else Growth(row.environment_id, 2 * (size_of(command) + size_of(row.volumes)))
 
 
 def _login(state: State, command: c.CreateRegistryCredential) -> Growth:

@@ -202,6 +202,9 @@ export interface BackupRepository extends Resource {
   readonly accessKey: string | null;
   readonly accountId: string | null;
   readonly backup: Readonly<Record<string, string>> | null;
+  readonly checkFailure: string | null;
+  readonly checked: string | null;
+  readonly checkedTS: number | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
@@ -2475,7 +2478,7 @@ export interface VolumeTask extends Resource {
   readonly loseData: boolean | null;
   readonly mode: "live" | "paused" | "stopped" | null;
   readonly name: string | null;
-  readonly operation: "backup" | "restore";
+  readonly operation: "backup" | "restore" | "check";
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly snapshots: Readonly<Record<string, string>> | null;

@@ -12,7 +12,7 @@ from node import commands as c
 from node.capabilities.monitoring.plan.problems.cluster import notices_of_unscheduled_data, problems_of_volume_backups
 from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.monitoring.problem_list import ProblemList
-from node.capabilities.volumes.plan.backups import FIRST_MS, LATE_MS, RETRY_MS, next_backup, volumes_in
+from node.capabilities.volumes.plan.backups import FIRST_MS, LATE_MS, RETRY_MS, due_check, next_backup, volumes_in
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
@@ -244,6 +244,31 @@ async def test_data_is_a_notice_without_an_alert_until_someone_decides_on_backup
     assert (notice.severity, notice.subject.name) == ("notice", "shop/db")
     replica.apply(kind(id=1, backup={"every": every}))
     assert not any(notices_of_unscheduled_data(replica.state))
+
+
+def test_one_host_checks_the_repository_weekly_and_a_failure_is_a_problem_until_a_check_passes() -> None:
+    replica = with_database()
+
+    def days_until_check() -> int:
+        for day in range(1, 10):
+            replica.now += 25 * HOUR
+            if due := [
+                one for host in replica.state.hosts.values() if (one := due_check(replica.state, host, replica.now))
+            ]:
+                replica.apply(*due)
+                return day
+        pytest.fail("none is due")
+
+    assert days_until_check() == 1
+    report(replica, "done")
+    assert days_until_check() == 7
+    report(replica, "failed", "a pack is missing")
+    replica.apply(c.MarkHostDown(id=1, why=""))
+    assert days_until_check() == 1
+    assert any(problems_of_volume_backups(replica.state, replica.now))
+    assert replica.state.backup_repositories[1].passed_checks == 1, "the same data is read again"
+    report(replica, "done")
+    assert not any(problems_of_volume_backups(replica.state, replica.now))
 
 
 def test_restricted_members_have_no_say_in_backups() -> None:

@@ -134,7 +134,14 @@ def problems_of_certificates(state: State, view: LocalView, now: int) -> Iterato
 
 
 def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | None]:
-    """Yield a problem for each failing volume backup; None lets other tasks run."""
+    """Yield a problem for each failing volume backup and failed repository check; None lets other tasks run."""
+    for each in state.backup_repositories.values():
+        if each.check_failure and each.removed is None:
+            owner = state.environments[each.environment_id]
+            what = f"the check of the backup repository {each.location} has failed: {each.check_failure[:400]}"
+            advice = f"fix that or set another repository, then `node volume repository check --env 1a{owner.id}`"
+            subject = ProblemSubject("project", owner.id, owner.name)
+            yield _warning(f"repository-{owner.id}", "backup", what, advice, each.checked_at, subject, owner.id)
     for failure in failing_backups(state, now):
         yield None
         if failure is not None:

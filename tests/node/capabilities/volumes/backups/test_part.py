@@ -293,6 +293,26 @@ async def test_containers_do_not_stay_paused_while_another_host_has_the_lock(sit
         assert not (await site.ends(backup)).has_failed
 
 
+@pytest.mark.tier(4)
+async def test_a_check_gives_way_to_a_restore_and_then_finds_the_damage(site: Site) -> None:
+    await site.restic.run("backup", "--stdin", stdin=b"other data", timeout=60)
+    (index,) = Path(site.restic.location, "index").iterdir()
+    async with site.daemon():
+        await site.does()
+        (snapshot,) = await whole_snapshots(site)
+        index.unlink()
+        lock = await trio.to_thread.run_sync(ExclusiveLock, site)  # The check cannot end meanwhile.
+        try:
+            check = site.replica.apply(task(operation="check", volumes=())).id
+            await until(lambda: site.replica.state.volume_tasks[check].started is not None)
+            assert not (await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot),))).has_failed
+            assert site.replica.state.volume_tasks[check].finished is None
+        finally:
+            lock.release()
+        assert (await site.ends(check)).has_failed
+    assert "repository contains errors" in site.replica.state.backup_repositories[1].check_failure
+
+
 async def test_a_damaged_snapshot_leaves_the_old_data_in_use(site: Site) -> None:
     site.rows(more=100)
     async with site.daemon():
