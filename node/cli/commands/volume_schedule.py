@@ -32,7 +32,7 @@ _EXAMPLES = (
 @wait_options()
 @connection_options()
 @pass_session
-def schedule(session: ApiSession, service: str | None, inherit: bool, **options: str | None) -> None:
+def schedule(session: ApiSession, /, service: str | None, inherit: bool, **options: str | None) -> None:
     """Show or change the backup schedule of the environment, or of SERVICE. No container restarts.
 
     The environment's schedule covers all its data. Each setting that a service has overrides the environment's.
@@ -47,7 +47,7 @@ def schedule(session: ApiSession, service: str | None, inherit: bool, **options:
     if given or inherit:
         own = without_inherited(given if inherit else own | given)
         session.client.put(session.path("service" if service else "repository", row["id"]), {"backup": own})
-    inherited = next((each["backup"] for each in session.list("repository")), {})
+    inherited: dict[str, str] = next((each["backup"] for each in session.list("repository")), {})
     _show(session, {"default": DEFAULT_SETTINGS, "environment": inherited, "service": own if service else {}})
 
 
