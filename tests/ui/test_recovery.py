@@ -96,12 +96,17 @@ def test_volume_moves_after_its_plan_and_replaces_a_copy_only_by_name(page: Page
     expect(page.get_by_role("row", name="Move of wares").filter(has_text="done")).to_have_count(2)
 
 
-def test_backup_of_a_volume_is_followed_and_a_snapshot_has_its_command(
+def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
     page: Page, cluster: LightCluster, tmp_path: Path
 ) -> None:
     node, folder = cluster.nodes[0], str(tmp_path / "repository")
     run_service(node, "orders")
-    page.goto(address_of(node, "/env/1a5/infra/volumes"))
+    page.goto(address_of(node, "/env/1a5/overview"))
+    page.get_by_text("1 notice").click()
+    expect(page.get_by_text("All is well")).to_be_visible()
+    page.get_by_role("link", name="shop/db has data, and no scheduled backup").click()
+    page.get_by_role("tab", name="Backups").click()
+    expect(page.get_by_role("columnheader", name="Last backup")).to_be_visible()
     choose(page, "orders", "Back up now")
     form = page.get_by_role("dialog")
     expect(form).to_contain_text("node volume repository set")
@@ -112,9 +117,17 @@ def test_backup_of_a_volume_is_followed_and_a_snapshot_has_its_command(
         form.get_by_role("button", name="Back up now").click()
         # Volumes of a light cluster have no files.
         expect(page.get_by_role("row", name="Backup of orders")).to_contain_text("failed")
-        restic = ["restic", "-r", folder, "--no-cache", "backup", "--stdin", "--tag", "corral-volume,volume=orders"]
-        subprocess.run(restic, input=b"x", env={"RESTIC_PASSWORD": PASSPHRASE, "PATH": os.environ["PATH"]}, check=True)
-        choose(page, "orders", "Snapshots")
+        tags = f"corral-volume,volume=orders,environment={node.ask('GET', PROJECT).body['uuid']}"
+        for tag in ("mode=live", "backup=without-marker"):
+            restic = ["restic", "-r", folder, "--no-cache", "backup", "--stdin", "--tag", f"{tags},{tag}"]
+            subprocess.run(restic, input=b"x", env={**os.environ, "RESTIC_PASSWORD": PASSPHRASE}, check=True)
+        choose(page, "orders", "Restore")
         expect(form).to_contain_text(re.compile(r"node volume restore orders --snapshot [0-9a-f]{8} --host 1h"))
+        expect(form).to_contain_text("not crash-consistent")  # The newer snapshot is torn.
+        expect(form).to_contain_text("These restart: shop/db")
+        expect(form.get_by_role("button", name="Restore")).to_be_disabled()
+        form.get_by_role("textbox").fill("orders")
+        form.get_by_role("button", name="Restore").click()
+        expect(page.get_by_role("row", name="Restore of orders")).to_be_visible()
     finally:
         node.ask("DELETE", f"{PROJECT}/backuprepositories/{made['id']}")

@@ -39,6 +39,7 @@ def _values(call: Call, row: VolumeTask) -> Values:
         "mode": row.mode,
         "operation": row.operation,
         "snapshots": {each.title: each.snapshot for each in row.volumes if each.snapshot},
+        "volumeNames": [each.name for each in row.volumes],
         "volumes": [each.title for each in row.volumes],
     }
 
@@ -147,6 +148,7 @@ VOLUME_TASK = Definition(
             CREATE | NULLABLE,
             description="the id of each volume's snapshot, by volume; for a restore, the snapshots to restore",
         ),
+        "volumeNames": define("array[string]", description="the names of `volumes` in Docker, or their paths"),
         "volumes": define("array[string]", CREATE | REQUIRED, max_items=MAX_TASK_VOLUMES),
     },
     links=(Relationship("account", "project", account_of),),

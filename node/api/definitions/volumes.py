@@ -4,7 +4,7 @@ It lists those in the cluster state, and further volumes that hosts report as cr
 pauses" yield None now and then, so that the caller can let other tasks run.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from itertools import islice
 
 import msgspec
@@ -54,10 +54,21 @@ def _on_disk(call: Call, host_id: int) -> Mapping[str, EngineVolume]:
     return call.node.volumes.latest(host_id)
 
 
+def _last_backups(index: Index) -> Generator[None, None, dict[tuple[int, str | None], int]]:
+    """Return when the last successful backup of each volume ended, by host id and name; with pauses."""
+    found: dict[tuple[int, str | None], int] = {}
+    for task in index.rows("volume_tasks"):
+        if task.operation == "backup" and task.finished and not task.has_failed:
+            found |= {(task.host_id, each.name): task.finished for each in task.volumes}
+        yield
+    return found
+
+
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
     """Compute a host's volumes and their users, with pauses, and cache them in `index`."""
     yield from index.precompute(volumes_on, host_id)
     yield from index.precompute(users_by_name)
+    yield from index.precompute(_last_backups)
 
 
 def _own(call: Call) -> VolumeLister:
@@ -67,6 +78,7 @@ def _own(call: Call) -> VolumeLister:
 def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None]:
     """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
     yield from call.index.precompute(users_by_name)
+    yield from call.index.precompute(_last_backups)
     yield from (
         all_volumes(call.index, _own(call)) if host_id is None else volumes_of_host(call.index, host_id, _own(call))
     )
@@ -115,6 +127,7 @@ def _values(call: Call, row: Volume) -> Values:
         "instanceId": instance and format_id("instance", instance.id),
         "isHostPath": is_path,
         "isPrunable": seen is not None and seen.is_own and not users and row.removed is None and copy is None,
+        "lastBackup": call.index.found(_last_backups).get((row.host_id, row.engine_name or row.name)),
         "path": row.path,
         "sizeBytes": seen and seen.size_bytes,
         "uri": f"file://{row.name}" if is_path else row.name and f"{driver}:///{row.name}",
@@ -190,6 +203,7 @@ VOLUME = Definition(
         "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         "isHostPath": define("boolean", default=False, is_filter=False),
         "isPrunable": define("boolean", description="whether Corral created the volume and nothing uses it"),
+        "lastBackup": define("date", NULLABLE, description="when the last successful backup on this host ended"),
         "name": define("string", CREATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
         "path": define("string", NULLABLE, description="the path of an anonymous volume in its container"),
         "sizeBytes": define(

@@ -2430,6 +2430,8 @@ export interface Volume extends Resource {
   readonly isHostPath: boolean;
   readonly isPrunable: boolean;
   readonly kind: string | null;
+  readonly lastBackup: string | null;
+  readonly lastBackupTS: number | null;
   readonly name: string | null;
   readonly path: string | null;
   readonly removed: string | null;
@@ -2487,6 +2489,7 @@ export interface VolumeTask extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+  readonly volumeNames: readonly string[];
   readonly volumes: readonly string[];
 }
 

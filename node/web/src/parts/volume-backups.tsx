@@ -1,8 +1,8 @@
-/** Backs a volume up now, or lists its snapshots with the command that restores one. */
+/** Backs a volume up now, or restores one of its snapshots. */
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
 import type { BackupRepository, Volume } from "../api/types.ts";
-import { listUrl, projectId } from "../context.ts";
+import { listUrl, projectId, projects } from "../context.ts";
 import { joinWords } from "../launch/shell.ts";
 import { common } from "../words/common.ts";
 import { formatTime, speak } from "../words/index.ts";
@@ -15,44 +15,60 @@ import { useLoaded } from "./loaded.ts";
 const words = speak(
   {
     backUp: (name: string) => `Back up ${name}`,
-    snapshots: (name: string) => `Snapshots of ${name}`,
+    restore: (name: string) => `Restore ${name}`,
     verb: "Back up now",
     noRepository: "This environment has no repository for backups yet. Give it one:",
     uncovered: "This volume cannot be backed up: no container keeps data in it, or it has a driver or options.",
     to: (location: string) => `Its host copies it to ${location}.`,
     mode: "Its containers meanwhile",
-    labels: "as their labels say; without any, they are paused briefly",
+    labels: "as their backup settings say; by default they are paused briefly",
     live: "run (not safe for databases)",
     paused: "are paused briefly",
     stopped: "are stopped, and started again",
     none: "No snapshots yet.",
     snapshot: "Snapshot, the newest first",
-    restore: "To restore it, run this. It shows a plan and asks first.",
+    restoreVerb: "Restore",
+    choose: "Choose a snapshot",
+    replaces: (name: string, host: string, time: string) => `${name} on ${host} goes back to its files of ${time}.`,
+    kept: (name: string) => `What it has now is kept as ${name}.before-…`,
+    restarts: (names: string) => `These restart: ${names}`,
+    isLive: "This snapshot was taken live, so it is not crash-consistent: a database in it may be corrupt.",
+    isTorn: "This snapshot is torn: its backup has not finished, so files may be missing.",
+    isForeign: "This snapshot is of ANOTHER environment.",
+    command: "The same on the command line:",
   },
   {
     backUp: (name: string) => `备份 ${name}`,
-    snapshots: (name: string) => `${name} 的快照`,
+    restore: (name: string) => `恢复 ${name}`,
     verb: "立即备份",
     noRepository: "此环境还没有备份仓库。请先设置：",
     uncovered: "此卷无法备份：没有容器在其中保存数据，或它带有驱动或选项。",
     to: (location: string) => `其主机会将它复制到 ${location}。`,
     mode: "备份期间其容器",
-    labels: "按其标签处理；没有标签则短暂暂停",
+    labels: "按其备份设置处理；默认短暂暂停",
     live: "继续运行（对数据库不安全）",
     paused: "短暂暂停",
     stopped: "停止，之后重新启动",
     none: "还没有快照。",
     snapshot: "快照（最新的在前）",
-    restore: "运行此命令即可恢复。它会先显示计划并询问。",
+    restoreVerb: "恢复",
+    choose: "请选择快照",
+    replaces: (name: string, host: string, time: string) => `${host} 上的 ${name} 将恢复为 ${time} 的文件。`,
+    kept: (name: string) => `现有数据会保留为 ${name}.before-…`,
+    restarts: (names: string) => `以下将重启：${names}`,
+    isLive: "此快照是在容器运行时生成的，不具备崩溃一致性：其中的数据库可能已损坏。",
+    isTorn: "此快照不完整：其备份没有完成，可能缺少文件。",
+    isForeign: "此快照来自另一个环境。",
+    command: "等效的命令：",
   },
 );
 
 /** `volume` is what snapshots call it, `name` what Docker does. */
-type Known = Readonly<Record<"volume" | "name" | "hostId" | "host", string>>;
-type Snapshot = Readonly<Record<"id" | "host", string> & { time: number }>;
+type Known = Readonly<Record<"volume" | "name" | "hostId" | "host", string> & { users: string[] }>;
+type Snapshot = Readonly<Record<"id" | "host" | "mode" | "environment", string> & { time: number; isTorn: boolean }>;
 
 interface Props {
-  readonly what: "backUp" | "snapshots";
+  readonly what: "backUp" | "restore";
   readonly volume: Volume;
   readonly name: string;
   readonly repository: BackupRepository | undefined;
@@ -66,17 +82,20 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
     (each) => each.hostId === volume.hostId && each.name === (volume.externalId ?? volume.name),
   );
   const title = words[what](name);
-  if (!repository || !known || what === "snapshots") {
+  if (!repository || !known) {
     return (
       <Dialog title={title} onClose={onClose} isWide>
         <div class="stack">
           <Problem error={error} />
-          {!known && !error && <p>{!repository ? words.noRepository : value ? words.uncovered : common.loading}</p>}
+          {!error && <p>{!repository ? words.noRepository : value ? words.uncovered : common.loading}</p>}
           {!repository && <Copyable text={`node volume repository set LOCATION --env ${projectId.value}`} />}
-          {known && <Snapshots url={repository?.actions["snapshots"]} known={known} />}
         </div>
       </Dialog>
     );
+  }
+  if (what === "restore") {
+    const isPerHost = !!value?.volumes.some((each) => each !== known && each.volume === known.volume);
+    return <Restore url={repository.actions["snapshots"]} known={known} isPerHost={isPerHost} onClose={onClose} />;
   }
   const task = { operation: "backup", hostId: known.hostId, volumes: [known.volume], ...(mode && { mode }) };
   const modes = (["live", "paused", "stopped"] as const).map((each) => ({ value: each, label: words[each] }));
@@ -93,24 +112,69 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
   );
 }
 
-function Snapshots({ url, known }: { url: string | undefined; known: Known }) {
-  const [chosen, setChosen] = useState("");
-  const { value, error } = useLoaded<{ snapshots: Snapshot[] }>(url, [], (path) =>
-    post(path, { volume: known.volume }),
+interface RestoreProps {
+  readonly url: string | undefined;
+  readonly known: Known;
+  /** Whether other hosts have other data under the same name. */
+  readonly isPerHost: boolean;
+  readonly onClose: () => void;
+}
+
+function Restore({ url, known, isPerHost, onClose }: RestoreProps) {
+  const { volume, hostId, host, users } = known;
+  const [id, setId] = useState("");
+  const { value, error } = useLoaded<{ snapshots: Snapshot[] }>(url, [], (path) => post(path, { volume }));
+  const all = value?.snapshots ?? [];
+  const project = projects.value?.find((each) => each.id === projectId.value);
+  const isOurs = (each: Snapshot) => each.environment === project?.uuid;
+  const chosen = all.find((each) =>
+    id ? each.id === id : isOurs(each) && !each.isTorn && (!isPerHost || each.host === host),
   );
-  if (!value?.snapshots[0]) return error ? <Problem error={error} /> : <p>{value ? words.none : common.loading}</p>;
-  const options = value.snapshots.map(({ id, time, host }) => ({
-    value: id.slice(0, 8),
-    label: `${formatTime(time)} · ${host} · ${id.slice(0, 8)}`,
+  const options = all.map((each) => ({
+    value: each.id,
+    label: `${formatTime(each.time)} · ${each.host} · ${each.id.slice(0, 8)}`,
   }));
-  // Other hosts may have other data under the same name.
-  const id = chosen || (value.snapshots.find(({ host }) => host === known.host) ?? value.snapshots[0]).id.slice(0, 8);
-  const command = [known.volume, "--snapshot", id, "--host", known.hostId, "--env", projectId.value];
+  const act = () =>
+    post(listUrl("volumetasks"), {
+      operation: "restore",
+      hostId,
+      volumes: [volume],
+      snapshots: { [volume]: chosen?.id },
+    });
+  const command = [volume, "--snapshot", chosen?.id.slice(0, 8) ?? "", "--host", hostId, "--env", projectId.value];
   return (
-    <>
-      <Choice label={words.snapshot} value={id} onChange={setChosen} options={options} />
-      <p>{words.restore}</p>
-      <Copyable text={`node volume restore ${joinWords(command)}`} />
-    </>
+    <Ask
+      title={words.restore(volume)}
+      verb={words.restoreVerb}
+      onClose={onClose}
+      act={act}
+      isBad
+      isWide
+      {...(chosen ? { name: volume } : { why: words.choose })}
+    >
+      <Problem error={error} />
+      {all.length === 0 && !error && <p>{value ? words.none : common.loading}</p>}
+      {all.length > 0 && (
+        <Choice
+          label={words.snapshot}
+          value={chosen?.id ?? ""}
+          onChange={setId}
+          options={chosen ? options : [{ value: "", label: words.choose }, ...options]}
+        />
+      )}
+      {chosen && (
+        <>
+          <p>
+            {words.replaces(volume, host, formatTime(chosen.time))} {words.kept(known.name)}
+          </p>
+          {users.length > 0 && <p>{words.restarts(users.join(", "))}</p>}
+          {chosen.mode === "live" && <p class="problem">{words.isLive}</p>}
+          {chosen.isTorn && <p class="problem">{words.isTorn}</p>}
+          {!isOurs(chosen) && <p class="problem">{words.isForeign}</p>}
+          <p class="soft">{words.command}</p>
+          <Copyable text={`node volume restore ${joinWords(command)}`} />
+        </>
+      )}
+    </Ask>
   );
 }

@@ -62,6 +62,7 @@ type Move = Record<"uuid" | "toHostId", string> & {
 interface Line {
   readonly id: string;
   readonly hostIds: readonly string[];
+  readonly volumes: readonly string[];
   readonly title: string;
   readonly step: Step;
   readonly says: string;
@@ -76,9 +77,10 @@ function hostName(id: string): string {
 const ofTask = ({ actions: { cancel }, ...task }: VolumeTask): Line => ({
   id: task.id,
   hostIds: [task.hostId],
+  volumes: task.volumeNames,
   title: words[task.operation](listVolumes(task.volumes), hostName(task.hostId)),
   step: STEPS[task.state],
-  says: [task.finishedTS && formatAgo(task.finishedTS, clock.value), task.transitioningMessage]
+  says: [task.finishedTS && formatAgo(Math.min(task.finishedTS, clock.value), clock.value), task.transitioningMessage]
     .filter(Boolean)
     .join(" · "),
   cancel: cancel ? () => post(cancel) : null,
@@ -88,6 +90,7 @@ const ofHost = ({ id, actions: { cancelvolumemove: cancel }, volumeMoves }: Host
   (volumeMoves as readonly Move[]).toReversed().map(({ uuid, step, ...move }) => ({
     id: uuid,
     hostIds: [id, move.toHostId],
+    volumes: move.volumes,
     title: words.move(listVolumes(move.volumes), hostName(id), hostName(move.toHostId)),
     step,
     says: move.error ?? words.sent(formatBytes(move.sentBytes)),
@@ -115,20 +118,31 @@ const columns = (): readonly Column<Line>[] => [
   },
 ];
 
+interface Props {
+  readonly hostId: string | undefined;
+  /** If given, only the tasks of volumes with these names in Docker are shown. */
+  readonly names: readonly (string | null)[] | undefined;
+  readonly version: unknown;
+  /** Gets the time at which the latest task has ended. */
+  readonly onEnd: (at: number) => void;
+}
+
 /** The cluster tells no changes of tasks: they are read again when `version` changes, and often while one runs. */
-export function VolumeTasks({ hostId, version }: { hostId: string | undefined; version: unknown }) {
+export function VolumeTasks({ hostId, names, version, onEnd }: Props) {
   const [turn, setTurn] = useState(0);
   const url = `${listUrl("volumetasks")}?limit=-1`;
   const { value, error } = useLoaded<{ data: VolumeTask[] }>(url, [version, turn, clock.value]);
   const tasks = (value?.data ?? []).toReversed().map(ofTask);
   const isBusy = (row: Line) => TONES[row.step] === "busy";
   useEffect(() => {
+    onEnd(Math.max(0, ...(value?.data ?? []).map((each) => each.finishedTS ?? 0)));
     if (!tasks.some(isBusy)) return;
     const timer = setTimeout(() => setTurn((known) => known + 1), EVERY);
     return () => clearTimeout(timer);
   }, [value]);
   const rows = [...(store.value?.rows("hosts") ?? []).flatMap(ofHost), ...tasks]
     .filter((row) => !hostId || row.hostIds.includes(hostId))
+    .filter((row) => !names || row.volumes.some((each) => names.includes(each)))
     .sort((one, other) => Number(isBusy(other)) - Number(isBusy(one)));
   if (rows.length === 0) return <Problem error={error} />;
   return (

@@ -1,4 +1,4 @@
-/** A list of volumes, of an environment or of a host, with their sizes and users; they are backed up, moved and deleted here. */
+/** A list of volumes, of an environment, a host or a service, with their sizes and users; they are backed up, restored, moved and deleted here. */
 import { HardDrive } from "lucide";
 import { useState } from "preact/hooks";
 import { post } from "../api/client.ts";
@@ -6,7 +6,7 @@ import { nameOf as hostNameOf, isAway } from "../api/hosts.ts";
 import type { BackupRepository, Mount, Volume } from "../api/types.ts";
 import { clock, inEnvironment, listUrl, mayCreate, store } from "../context.ts";
 import { common } from "../words/common.ts";
-import { count, formatBytes, speak } from "../words/index.ts";
+import { count, formatAgo, formatBytes, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
 import { useLoaded } from "./loaded.ts";
@@ -22,7 +22,10 @@ const words = speak(
   {
     anonymous: "anonymous",
     backUp: "Back up now",
-    snapshots: "Snapshots",
+    restore: "Restore",
+    backups: "Backups",
+    lastBackup: "Last backup",
+    noBackup: "none",
     move: "Move to host",
     incomplete: "incomplete copy",
     outdated: "outdated copy",
@@ -44,7 +47,10 @@ const words = speak(
   {
     anonymous: "未命名",
     backUp: "立即备份",
-    snapshots: "快照",
+    restore: "恢复",
+    backups: "备份",
+    lastBackup: "上次备份",
+    noBackup: "无",
     move: "迁移到主机",
     incomplete: "不完整的副本",
     outdated: "过期的副本",
@@ -118,6 +124,17 @@ function columnsOf(isOfHost: boolean, itemsOf: (row: Used) => readonly RowItem[]
           },
         ]),
     { id: "size", head: words.size, by: (row) => row.volume.sizeBytes ?? -1, cell: sizeOf },
+    {
+      id: "backup",
+      head: words.lastBackup,
+      by: ({ volume }) => volume.lastBackupTS ?? 0,
+      cell: ({ volume }) =>
+        volume.lastBackupTS ? (
+          formatAgo(Math.min(volume.lastBackupTS, clock.value), clock.value)
+        ) : (
+          <span class="soft">{words.noBackup}</span>
+        ),
+    },
     { id: "used", head: words.used, by: (row) => usersOf(row).length, cell: (row) => <Users row={row} /> },
     {
       id: "tools",
@@ -179,11 +196,17 @@ function join(volumes: readonly Volume[], mounts: readonly Mount[]): readonly Us
   return volumes.filter((each) => !each.removed).map((volume) => ({ volume, mounts: users.get(volume.id) ?? [] }));
 }
 
-export function Volumes({ hostId }: { hostId?: string }) {
+const isOfService = (row: Used, serviceId: string): boolean =>
+  usersOf(row).some(
+    ({ kind, id }) => (kind === "service" ? id : store.value?.row("containers", id)?.serviceId) === serviceId,
+  );
+
+export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: string }) {
+  const [lastEnd, setLastEnd] = useState(0);
   const [chosen, setChosen] = useState<readonly Used[] | null>(null);
-  const [open, setOpen] = useState<{ readonly what: "backUp" | "snapshots" | "move"; readonly row: Used } | null>(null);
+  const [open, setOpen] = useState<{ readonly what: "backUp" | "restore" | "move"; readonly row: Used } | null>(null);
   // The cluster tells no changes of volumes; they come and go with containers.
-  const versions = [store.value?.rows("containers"), clock.value, chosen];
+  const versions = [store.value?.rows("containers"), clock.value, chosen, lastEnd];
   const repositories = useLoaded<{ data: BackupRepository[] }>(`${listUrl("backuprepositories")}?removed_null=true`, [
     clock.value,
   ]);
@@ -191,17 +214,17 @@ export function Volumes({ hostId }: { hostId?: string }) {
   const volumes = useLoaded<{ data: Volume[] }>(`${listUrl("volumes")}?limit=-1`, versions);
   const mounts = useLoaded<{ data: Mount[] }>(`${listUrl("mounts")}?limit=-1`, versions);
   const all = join(volumes.value?.data ?? [], mounts.value?.data ?? []);
-  const rows = hostId ? all.filter((row) => row.volume.hostId === hostId) : all;
+  const rows = all.filter((row) => (serviceId ? isOfService(row, serviceId) : !hostId || row.volume.hostId === hostId));
   const unused = rows.filter(({ volume }) => volume.isPrunable && volume.actions["remove"]);
   const itemsOf = (row: Used): readonly RowItem[] => {
     const { volume } = row;
-    const offer = (what: "backUp" | "snapshots" | "move") => ({
+    const offer = (what: "backUp" | "restore" | "move") => ({
       label: `${words[what]}…`,
       act: () => setOpen({ what, row }),
     });
     const hasBackups = repositories.value !== null && !volume.copy && mayCreate("volumeTask");
     return [
-      ...(hasBackups ? [offer("backUp"), offer("snapshots")] : []),
+      ...(hasBackups ? [offer("backUp"), offer("restore")] : []),
       ...(mayMove(volume) ? [offer("move")] : []),
       ...(volume.actions["remove"] ? [{ label: `${common.delete}…`, act: () => setChosen([row]), isBad: true }] : []),
     ];
@@ -212,7 +235,7 @@ export function Volumes({ hostId }: { hostId?: string }) {
       <Problem error={volumes.error ?? mounts.error} />
       <Table
         label={words.volumes}
-        name={hostId ? "volumes-" : ""}
+        name={hostId || serviceId ? "volumes-" : ""}
         rows={rows}
         isLoaded={(volumes.value ?? volumes.error) !== null}
         columns={columnsOf(hostId !== undefined, itemsOf)}
@@ -227,7 +250,12 @@ export function Volumes({ hostId }: { hostId?: string }) {
         }
         empty={<Empty icon={HardDrive} title={words.none} says={words.noneWhy} />}
       />
-      <VolumeTasks hostId={hostId} version={open} />
+      <VolumeTasks
+        hostId={hostId}
+        names={serviceId ? rows.map(({ volume }) => volume.externalId ?? volume.name) : undefined}
+        version={open}
+        onEnd={setLastEnd}
+      />
       {asked && open.what === "move" && <MoveVolume {...asked} all={all.map((row) => row.volume)} />}
       {asked && open.what !== "move" && <VolumeBackups {...asked} what={open.what} repository={repository} />}
       {chosen && <DeleteVolumes rows={chosen} onClose={() => setChosen(null)} />}
@@ -236,3 +264,4 @@ export function Volumes({ hostId }: { hostId?: string }) {
 }
 
 export const volumesTitle = (): string => words.volumes;
+export const backupsTitle = (): string => words.backups;

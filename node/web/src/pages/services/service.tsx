@@ -26,6 +26,7 @@ import { State, toneOf } from "../../parts/state.tsx";
 import { type Tab, Tabs } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
 import { useTitle } from "../../parts/title.ts";
+import { backupsTitle, Volumes } from "../../parts/volumes.tsx";
 import type { PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -114,6 +115,8 @@ function Gone() {
 function tabsOf(service: Service): (Tab | false)[] {
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const runs = runsContainers(service);
+  const launches = [service.launchConfig, ...(service.secondaryLaunchConfigs ?? [])];
+  const hasVolumes = !!service.anonymousVolumes || launches.some((each) => each?.dataVolumes?.length);
   return [
     isBalancer(service) && { id: "traffic", label: words.traffic, show: () => <Traffic service={service} /> },
     runs && { id: "containers", label: common.containers, show: () => <Containers service={service} /> },
@@ -134,6 +137,7 @@ function tabsOf(service: Service): (Tab | false)[] {
         show: () => <Usage history={service.links["usage"]} />,
       },
     runs && { id: "ports", label: common.ports, show: () => <Ports service={service} /> },
+    hasVolumes && { id: "backups", label: backupsTitle(), show: () => <Volumes serviceId={service.id} /> },
     { id: "links", label: words.links, show: () => <Links service={service} /> },
     !!service.launchConfig && { id: "labels", label: common.labels, show: () => <Labels service={service} /> },
     runs &&
