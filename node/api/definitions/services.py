@@ -181,6 +181,8 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         fields.pop("has_vip", None)
     if fields.get("depends_on") == row.depends_on == {}:
         del fields["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
+    if "backup" in emptied and row.backup:
+        fields["backup"] = {}
     if fields.pop("domains", None) or ("domains" in data and row.domains):
         fields["domains"] = _domains_of(data, row.launch)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):

@@ -34,7 +34,7 @@ def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Js
     config, routes = service.config, service.routes
     body: Json = {
         "assignServiceIpAddress": config.has_vip,
-        "backup": config.backup,
+        **({} if config.backup is None else {"backup": config.backup}),
         "domains": [format_domain(each) for each in config.domains],
         "selectorLink": config.selector_link,
         "selectorContainer": config.selector_container,

@@ -57,7 +57,7 @@ def label_of(setting: str) -> str:
 
 
 def own_settings(field: Mapping[str, str] | None, labels: Mapping[str, str]) -> dict[str, str]:
-    """Return a service's field `backup` or, if that has never been set, the settings in its labels."""
+    """Return a service's field `backup` or, if that is None, the settings in its labels."""
     if field is not None:
         return dict(field)
     return {name[len(BACKUP_LABEL) + 1 :] or "every": value for name, value in backup_labels(labels).items()}

@@ -32,7 +32,7 @@ from node.model import (
 from node.state.handlers import handles
 from node.state.resources.service_ports import with_public_ports
 from node.state.resources.volumes import shared_folders
-from node.state.rules.backups import check_backup_settings
+from node.state.rules.backups import backup_labels, check_backup_settings
 from node.state.rules.configs import (
     MAX_LABEL,
     check_image_name,
@@ -279,7 +279,9 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
 
 
 def _with_checked_backup(txn: Txn, before: Service, after: Service) -> Service:
-    """Validate changed backup settings, and note the time of the change."""
+    """Validate changed backup settings, and note the time of the change.  Empty ones are stored only to hide labels."""
+    if after.backup == {} and not backup_labels(after.launch.labels):
+        after = msgspec.structs.replace(after, backup=None)
     if after.backup == before.backup:
         return after
     check_backup_settings(after.backup or {})

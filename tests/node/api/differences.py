@@ -62,6 +62,7 @@ DIFFERENCES = (
     (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
+    (r"service field extra backup|volume field extra lastBackup", "the schedule of backups, and the last one"),
     (r"type clientConfig|project actions extra clientconfig", "a key in the files of kubectl or Docker's client"),
     (r"apiKey (field|filter) extra metricsOnly", "a key for Prometheus, which can do nothing else"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),

@@ -39,6 +39,7 @@ FEW = 64
 ROUNDS = 4
 SCALE = 16
 ENTRIES: Mapping[str, Any] = {
+    "backup": "every",
     "dataVolumes": "/srv/N:/data/N",
     "dataVolumesFromLaunchConfigs": "new",
     "devices": "/dev/ttyN",
