@@ -24,7 +24,8 @@ def test_a_repository_is_tried_before_it_replaces_another(light: LightCluster, t
     says(run_node(*words, "set", folder, "--yes", *there), 1, "wrong password", "--password-file")
     says(run_node(*words, "set", "rclone:remote:x", "--yes", *there), 1, "s3:HOST/BUCKET")
     assert "can be opened" in run_node(*words, "show", "--check", *there).out
-    assert "no errors" in run_node(*words, "check", *there).out
+    for part in (1, 2):
+        assert f"nor in part {part} of" in run_node(*words, "check", *there).out
 
     assert password not in json.dumps(
         [first.ask("GET", f"/v1/{each}").body for each in ("backuprepositories", "auditlogs")]

@@ -78,6 +78,7 @@ def _update(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
 
 
 def _check(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
+    """Create the volumeTask that checks the repository."""
     if (command := check_command(call.state, row.environment_id)) is None:
         raise ApiError("Conflict", "no host of the environment is up: see `node host ls`")
     return msgspec.structs.replace(command, uuid=call.new_uuid())
@@ -144,7 +145,7 @@ BACKUP_REPOSITORY = Definition(
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
-        Action("check", _ACTIVE, output="volumeTask", command=_check),
+        Action("check", _ACTIVE, output="backupRepository", command=_check),
         Action("remove", _ACTIVE, output="backupRepository", command=_remove),
         Action("snapshots", _ACTIVE, input="snapshotListInput", output="snapshotList", answer=_snapshots, status=200),
         Action("volumes", _ACTIVE, output="backupVolumeList", answer=_volumes, status=200),

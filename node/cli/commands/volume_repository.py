@@ -118,7 +118,8 @@ def show(session: ApiSession, check: bool) -> None:
 @pass_session
 def check_(session: ApiSession) -> None:
     """Look for damage in the repository with `restic check`. A host also does that once a week."""
-    row = session.act("repository", find_repository(session)["id"], "check")
+    session.act("repository", find_repository(session)["id"], "check")
+    row = [each for each in session.client.list(session.path("task")) if each["operation"] == "check"][-1]
 
     def poll() -> PollResult[None]:
         row.update(session.client.get(session.path("task", row["id"])))
