@@ -1,9 +1,10 @@
 """Rows of volume backups: an environment's restic repository, and its backup and restore tasks."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.row import Row
 from node.model.secret_purposes import repository_purpose
 from node.model.secrets import SealedSecret
@@ -24,6 +25,16 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret: SealedSecret | None = None
     """Its password and credentials, as JSON; None: the last host that could read them has left."""
     state: Literal["active", "removed"] = "active"
+    backup: Annotated[dict[str, str], Since(5)] = {}
+    """The backup settings for all data of the environment (node.state.rules.backups)."""
+    backup_changed_at: Annotated[int, Since(5)] = 0
+    """When `backup` last changed.  A new schedule is not overdue for the time before."""
+    checked_at: Annotated[int, Since(5)] = 0
+    """When the last `restic check` ended; 0 if there was none."""
+    check_failure: Annotated[str, Since(5)] = ""
+    """Why that check failed; empty if it passed."""
+    passed_checks: Annotated[int, Since(5)] = 0
+    """How many checks have passed.  It selects the data that the next one reads, so a failed part is read again."""
 
     @property
     def secret_purpose(self) -> str:
@@ -32,7 +43,9 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 BackupMode = Literal["live", "paused", "stopped"]
-"""The state in which the containers that write to a volume are kept during its backup."""
+"""The state in which the containers that write to a volume are kept during its backup; the safest is last."""
+LIVE_WARNING = "taken live, so not crash-consistent: a database in it may be corrupt"
+"""The warning that accompanies a snapshot of the mode `live`."""
 
 
 class TaskVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -58,7 +71,8 @@ class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
     environment_id: int
     host_id: int
-    operation: Literal["backup", "restore"]
+    operation: Annotated[Literal["backup", "restore", "check"], Since(5, ("check",))]
+    """What the host does.  A `check` verifies the repository, and has no volumes."""
     volumes: tuple[TaskVolume, ...]
     mode: BackupMode = "live"
     command: str = ""

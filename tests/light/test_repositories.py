@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from scripts.lightlib.cluster import LightCluster, run_node
+from scripts.lightlib.cluster import LightCluster, LightNode, run_node
 from tests.light.conftest import says
 
 
@@ -24,6 +24,8 @@ def test_a_repository_is_tried_before_it_replaces_another(light: LightCluster, t
     says(run_node(*words, "set", folder, "--yes", *there), 1, "wrong password", "--password-file")
     says(run_node(*words, "set", "rclone:remote:x", "--yes", *there), 1, "s3:HOST/BUCKET")
     assert "can be opened" in run_node(*words, "show", "--check", *there).out
+    for part in (1, 2):
+        assert f"nor in part {part} of" in run_node(*words, "check", *there).out
 
     assert password not in json.dumps(
         [first.ask("GET", f"/v1/{each}").body for each in ("backuprepositories", "auditlogs")]
@@ -33,3 +35,50 @@ def test_a_repository_is_tried_before_it_replaces_another(light: LightCluster, t
         assert password not in node.log()
     assert run_node(*words, "rm", "--yes", *there).code == 0
     says(run_node(*words, "show", *there), 1, "there is no repository")
+
+
+def succeeds(node: LightNode, *words: str) -> str:
+    result = run_node(*words, "--url", node.url)
+    assert result.code == 0, result.err
+    return result.out
+
+
+def deploy(node: LightNode, folder: Path, backup: str) -> None:
+    service = f"{{image: db, restart: always, volumes: ['data:/data'], x-corral: {{backup: {backup}}}}}"
+    (folder / "compose.yaml").write_text(f"name: shop\nservices: {{db: {service}}}\nvolumes: {{data: }}")
+    succeeds(node, "compose", "-f", str(folder / "compose.yaml"), "up", "-d")
+
+
+def test_schedules_change_by_command_and_by_file_without_new_containers(light: LightCluster, tmp_path: Path) -> None:
+    def every(*options: str) -> str:
+        return succeeds(first, "volume", "schedule", "shop/db", *options).splitlines()[0].split(maxsplit=1)[1]
+
+    first = light.found()
+    deploy(first, tmp_path, "{every: inherit, mode: live}")
+    assert every() == "never (default)"
+    assert "No problems.\nnotice: shop/db has data" in succeeds(first, "problems")
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "old"))
+    succeeds(first, "volume", "schedule", "--every", "6h")
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "new"), "--yes")
+    assert every() == "6h (environment)"
+    deploy(first, tmp_path, "{every: 1h}")
+    assert every("--keep", "5") == "1h (service)"
+    exported = first.ask("POST", "/v1/environments/1e1/?action=exportconfig", {}).body["dockerComposeConfig"]
+    assert 'every: "1h"' in exported
+    says(run_node("volume", "schedule", "shop/db", "--every", "daily", "--url", first.url), 1, "such as 30m")
+    assert every("--inherit") == every() == "6h (environment)"
+    assert [each["id"] for each in first.ask("GET", "/v1/containers").body["data"]] == ["1i1"]
+
+
+def test_the_mode_live_of_one_service_never_applies_to_another(light: LightCluster, tmp_path: Path) -> None:
+    first = light.found()
+    deploy(first, tmp_path, "{mode: live}")
+    succeeds(first, "service", "create", "shop/sql", "sql", "--volume", "rows:/data", "--steady", "0")
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "backups"))
+
+    def modes(*names: str) -> dict[str, str]:
+        run_node("volume", "backup", *names, "--url", first.url)  # It fails: these volumes have no files.
+        return {" ".join(each["volumes"]): each["mode"] for each in first.ask("GET", "/v1/volumetasks").body["data"]}
+
+    assert modes("shop") == {"shop_data": "live", "rows": "paused"}
+    assert modes("shop/db", "shop/sql")["rows shop_data"] == "paused"

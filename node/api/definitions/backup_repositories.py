@@ -9,11 +9,11 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
-from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.api.definitions.stacks import environment_for_new
-from node.capabilities.volumes.plan.backups import HostVolume, volumes_in
+from node.capabilities.volumes.plan.backups import HostVolume, check_command, volumes_in
 from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
-from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
+from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository, SetBackupSchedule
 from node.http.server.errors import ApiError
 from node.model import BackupRepository, State
 from node.model.secret_purposes import repository_purpose
@@ -52,7 +52,8 @@ class VolumeList(msgspec.Struct, frozen=True):
 def _values(call: Call, row: BackupRepository) -> Values:
     message = PASSWORD_LOST if row.secret is None and row.removed is None else None
     values = common_values(row, kind="backupRepository", owner=row.environment_id, state=row.state, message=message)
-    return {**values, **dict.fromkeys(_KEYS), "location": row.location}
+    values = {**values, "checked": row.checked_at or None, "checkFailure": row.check_failure or None}
+    return {**values, **dict.fromkeys(_KEYS), "backup": row.backup, "location": row.location}
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -70,6 +71,17 @@ def _create(call: Call, data: Input) -> Creation:
         return SetBackupRepository(uuid=uuid, environment_id=environment_id, location=location, secret=secret)
 
     return Creation(try_and_seal)
+
+
+def _update(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
+    return msgspec.convert({"id": row.id, "backup": data.get("backup", row.backup) or {}}, SetBackupSchedule)
+
+
+def _check(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
+    """Create the volumeTask that checks the repository."""
+    if (command := check_command(call.state, row.environment_id)) is None:
+        raise ApiError("Conflict", "no host of the environment is up: see `node host ls`")
+    return msgspec.structs.replace(command, uuid=call.new_uuid())
 
 
 def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> AnyCommand:
@@ -108,6 +120,13 @@ BACKUP_REPOSITORY = Definition(
     plural="backupRepositories",
     fields={
         **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
+        "backup": define(
+            "map[string]",
+            UPDATE | NULLABLE,
+            description="the backup settings for all data of the environment: `every`, `keep`, `mode`",
+        ),
+        "checkFailure": define("string", NULLABLE, is_filter=False, description="why the last check failed, if it did"),
+        "checked": define("date", NULLABLE, description="when the last `restic check` ended"),
         "location": define(
             "string",
             CREATE | REQUIRED,
@@ -126,16 +145,18 @@ BACKUP_REPOSITORY = Definition(
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
+        Action("check", _ACTIVE, output="backupRepository", command=_check),
         Action("remove", _ACTIVE, output="backupRepository", command=_remove),
         Action("snapshots", _ACTIVE, input="snapshotListInput", output="snapshotList", answer=_snapshots, status=200),
         Action("volumes", _ACTIVE, output="backupVolumeList", answer=_volumes, status=200),
     ),
-    acl={"admin": "crd", "project": "crd"},
+    acl={"admin": "crud", "project": "crud"},
     rows=rows_of("backup_repositories"),
     find=find_in("backup_repositories"),
     may_see=may_see_owned,
     values=_values,
     create=_create,
+    update=_update,
     delete=_remove,
 )
 SNAPSHOT_LIST_INPUT = Definition(
@@ -153,7 +174,7 @@ SNAPSHOT_LIST_INPUT = Definition(
 )
 _SNAPSHOTS = (
     f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`, and "
-    "`isTorn` if snapshots of the backup's other volumes are missing"
+    "`isTorn` if its backup has not finished"
 )
 SNAPSHOT_LIST = Definition(
     id="snapshotList",

@@ -181,6 +181,8 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         fields.pop("has_vip", None)
     if fields.get("depends_on") == row.depends_on == {}:
         del fields["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
+    if "backup" in emptied and row.backup:
+        fields["backup"] = {}
     if fields.pop("domains", None) or ("domains" in data and row.domains):
         fields["domains"] = _domains_of(data, row.launch)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
@@ -223,6 +225,15 @@ SERVICE = Definition(
             default=False,
             description="whether the service gets a stable address (`vip`)",
             is_filter=False,
+        ),
+        "backup": define(
+            "map[string]",
+            CREATE | UPDATE | NULLABLE,
+            is_private=True,
+            description=(
+                "the backup settings that override the environment's: `every`, `keep`, `mode`, `command`; while it is "
+                "null, the labels `corral.backup…` apply"
+            ),
         ),
         "condition": CONDITION,
         "createIndex": define("int", NULLABLE, max_length=255),
@@ -362,7 +373,7 @@ def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
 
 _CONTAINER_RELATED_FIELDS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    "domainWarnings",
+    *("backup", "domainWarnings"),
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
     "upgradePace",
 )

@@ -1,4 +1,4 @@
-"""The API resource `volumeTask`: one backup or restore of volumes, which their host carries out."""
+"""The API resource `volumeTask`: one backup, restore or repository check, which a host carries out."""
 
 from collections.abc import Sequence
 from typing import get_args
@@ -13,11 +13,11 @@ from node.api.definitions.common import account_of, common_fields, common_values
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.api.definitions.stacks import environment_for_new
-from node.capabilities.volumes.plan.backups import HostVolume
+from node.capabilities.volumes.plan.backups import HostVolume, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
-from node.model import BackupMode, TaskVolume, VolumeTask
-from node.state.rules.backups import MAX_COMMAND, backup_labels, read_schedule
+from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
+from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
 
@@ -41,6 +41,7 @@ def _values(call: Call, row: VolumeTask) -> Values:
         "mode": row.mode,
         "operation": row.operation,
         "snapshots": {each.title: each.snapshot for each in row.volumes if each.snapshot},
+        "volumeNames": [each.name for each in row.volumes],
         "volumes": [each.title for each in row.volumes],
     }
 
@@ -65,23 +66,29 @@ def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
     return TaskVolume(title=title, name=title, snapshot=snapshot)
 
 
-def _with_consistency(command: CreateVolumeTask, known: Sequence[HostVolume], data: Input) -> CreateVolumeTask:
-    """Set a backup's mode and pre-backup command; defaults come from labels of a container that writes the volumes."""
-    titles = set(data["volumes"])
-    rows = [
-        row for each in known if each.host.id == command.host_id and each.volume.title in titles for row in each.writers
-    ]
-    row = max(rows, key=lambda each: (each.desired == "running", bool(backup_labels(each.launch.labels))), default=None)
-    try:
-        wanted = read_schedule(row.launch.labels if row else {})
-    except ValueError as error:
-        raise ApiError("InvalidOption", f"a label of {row and row.title} is wrong: {error}") from None
+def _with_consistency(
+    state: State, command: CreateVolumeTask, known: Sequence[HostVolume], data: Input
+) -> CreateVolumeTask:
+    """Set a backup's mode and pre-backup command; defaults are those of a container that writes to the volumes.
+
+    If the volumes have different modes, the safest applies.
+    """
+
+    def rank(row: Container) -> tuple[bool, bool]:
+        return row.desired == "running", bool(container_settings(row, state.services.get(row.service_id or 0)))
+
+    def schedule(row: Container | None) -> BackupSchedule:
+        if isinstance(found := schedule_of(state, row) if row else read_schedule({}), str):
+            raise ApiError("InvalidOption", f"{row and row.title}: {found}")
+        return found
+
+    rows = [max(each.writers, key=rank) for each in known if each.host.id == command.host_id and each.writers]
+    wanted = schedule(row := max(rows, key=rank, default=None))
+    mode = max((schedule(each).mode for each in rows), key=get_args(BackupMode).index, default=wanted.mode)
     pre_command = data.get("command")
     if pre_command is None:
         pre_command = wanted.command if row and row.desired == "running" else ""
-    return replace(
-        command, mode=data.get("mode") or wanted.mode, command=pre_command, container_id=row.id if row else 0
-    )
+    return replace(command, mode=data.get("mode") or mode, command=pre_command, container_id=row.id if row else 0)
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -99,7 +106,7 @@ def _create(call: Call, data: Input) -> Creation:
             dead_host_id=data.get("deadHostId") or 0,
             lose_data=bool(data.get("loseData")),
         )
-        return _with_consistency(command, known, data) if command.operation == "backup" else command
+        return _with_consistency(call.state, command, known, data) if command.operation == "backup" else command
 
     return Creation(look_up)
 
@@ -137,12 +144,13 @@ VOLUME_TASK = Definition(
             options=get_args(BackupMode),
             description="the state in which the containers that write to the volumes are kept during a backup",
         ),
-        "operation": define("enum", CREATE | REQUIRED, options=("backup", "restore")),
+        "operation": define("enum", CREATE | REQUIRED, options=("backup", "restore", "check")),
         "snapshots": define(
             "map[string]",
             CREATE | NULLABLE,
             description="the id of each volume's snapshot, by volume; for a restore, the snapshots to restore",
         ),
+        "volumeNames": define("array[string]", description="the names of `volumes` in Docker, or their paths"),
         "volumes": define("array[string]", CREATE | REQUIRED, max_items=MAX_TASK_VOLUMES),
     },
     links=(Relationship("account", "project", account_of),),

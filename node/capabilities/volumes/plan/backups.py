@@ -1,20 +1,21 @@
 """Planner for volume backups: how volumes are named in backups, when one is due, and which schedules fail. Pure.
 
-A container's backup schedule is set by its labels. Times are in Unix milliseconds.
+node.state.rules.backups says which settings apply to a container. Times are in Unix milliseconds.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
 from node.commands import CreateVolumeTask
 from node.model import Container, Host, State, TaskVolume, VolumeTask
-from node.plan.leader.builder import Steps
+from node.plan.leader.builder import Steps, finish
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
-from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
+from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, container_settings, effective_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
+from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
 
 FIRST_MS = 3_600_000
@@ -27,6 +28,10 @@ RETRY_MS = 900_000
 """Longest time from the creation of a scheduled backup that has failed until the next attempt."""
 LATE_MS = 3_600_000
 """A backup is overdue when the last successful backup is older than two intervals plus this time."""
+CHECK_INTERVAL_MS = 7 * 86_400_000
+"""Time between two checks of a repository."""
+CHECK_RETRY_MS = 86_400_000
+"""Time until the first check of a repository, and until the next one after a check that has not passed."""
 
 
 class HostVolume(msgspec.Struct, frozen=True):
@@ -89,8 +94,14 @@ def uses_any(row: Container, names: Iterable[str]) -> bool:
     return any(overlap(source, name) for name in names for source in sources)
 
 
+def has_not_been_healthy(row: Container) -> bool:
+    """Return whether a running container has a health check that it has not passed since its start."""
+    is_waiting = row.seen.status == "running" and container_health(row) not in (None, "healthy")
+    return is_waiting and row.healthy_run != row.seen.starts
+
+
 class _Scheduled(msgspec.Struct, frozen=True):
-    """A container with the label, and its last backups."""
+    """A container with a backup schedule, and its last backups."""
 
     row: Container
     schedule: BackupSchedule | str
@@ -100,45 +111,77 @@ class _Scheduled(msgspec.Struct, frozen=True):
     last_good: VolumeTask | None
 
 
-def _scheduled(state: State, is_wanted: Callable[[Container], bool]) -> Iterator[_Scheduled]:
-    """Yield the containers with a backup schedule: also stopped ones, but none that an upgrade has replaced."""
-    rows = [row for row in state.containers.values() if BACKUP_LABEL in row.launch.labels]
+def _settings_of(state: State, row: Container) -> dict[str, str]:
+    repository = repository_of(state, row.environment_id)
+    return effective_settings(row, state.services.get(row.service_id or 0), repository.backup if repository else {})
+
+
+def schedule_of(state: State, row: Container) -> BackupSchedule | str:
+    """Return the backup schedule that applies to a container, or an error message if its labels are invalid."""
+    try:
+        return read_schedule(_settings_of(state, row))
+    except ValueError as error:
+        return f"a label {BACKUP_LABEL} is wrong: {error}"
+
+
+def _candidates(state: State, host_id: int | None) -> Steps[list[tuple[int, Container]]]:
+    """Return the containers that may need backups: also stopped ones, but none that an upgrade has replaced.
+
+    Each comes with its rank, lowest first: 0 if it sets its own interval, 1 with other settings of its own, else 2.
+    """
+    found, slots = [], set[object]()
+    for row in reversed([row for row in state.containers.values() if row.host_id and host_id in (None, row.host_id)]):
+        slot = row.service_id or -row.id, row.number or -(row.host_id or 0), row.sidekick
+        if row.desired != "removed" and row.removed is None and slot not in slots:
+            slots.add(slot)
+            own = container_settings(row, state.services.get(row.service_id or 0))
+            has_mounts = (own or row.seen.starts) and (row.launch.data_volumes or row.anonymous_volumes)
+            if "every" in own or (has_mounts and not row.launch.is_system and not row.launch.is_balancer):
+                found.append((0 if "every" in own else 1 if own else 2, row))
+        yield
+    return sorted(found, key=lambda each: each[0])
+
+
+def _scheduled(state: State, host_id: int | None = None) -> Steps[list[_Scheduled]]:
+    """Return the backup schedules of one host, or of all.
+
+    A volume with several writers is left to those of the lowest rank, so that an inherited `keep` never deletes
+    snapshots that another service keeps.
+    """
     tasks: dict[BackupKey, list[VolumeTask]] = {}
-    for task in state.volume_tasks.values() if rows else ():
+    for task in state.volume_tasks.values():
         if task.keep:
             tasks.setdefault(backup_key(task.host_id, task.volumes), []).append(task)
-    seen = set[object]()
-    for row in reversed(rows):
-        if row.host_id is None or row.desired == "removed" or row.removed is not None or not is_wanted(row):
+    found, ranks = dict[object, _Scheduled](), dict[object, int]()
+    for rank, row in (yield from _candidates(state, host_id)):
+        yield
+        if _settings_of(state, row).get("every", "never") == "never":
             continue
-        volumes = volumes_of_container(state, row)
-        subject, slot = backup_key(row.host_id, volumes), (row.service_id or -row.id, row.number, row.sidekick)
-        if slot not in seen and not (volumes and subject in seen):
-            own = sorted(tasks.get(subject, ()), key=lambda each: -each.id)
+        written = volumes_of_container(state, row)
+        volumes = tuple(each for each in written if ranks.setdefault((row.host_id, each.name), rank) == rank)
+        if volumes or rank == 0:
+            key = backup_key(row.host_id or 0, volumes)
+            own = sorted(tasks.get(key, ()), key=lambda each: -each.id)
             good = next((each for each in own if each.finished is not None and not each.has_failed), None)
-            yield _Scheduled(row, _schedule_of(row.launch.labels), volumes, next(iter(own), None), good)
-        seen |= {slot, subject}
+            entry = _Scheduled(row, schedule_of(state, row), volumes, next(iter(own), None), good)
+            found.setdefault(key if volumes else row.id, entry)
+    return list(found.values())
 
 
-def _schedule_of(labels: Mapping[str, str]) -> BackupSchedule | str:
-    try:
-        return read_schedule(labels)
-    except ValueError as error:
-        return str(error)
-
-
-def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTask] | None:
+def next_backup(
+    state: State, host: Host, now: int, skipped: Collection[int] = ()
+) -> tuple[int, CreateVolumeTask] | None:
     """Return (due time, command) for a host's next scheduled backup, or None if there is none.
 
-    The caller must fill in the command's `uuid`.
+    The containers with the ids `skipped` are left out. The caller must fill in the command's `uuid`.
     """
     found = []
-    for each in () if state.cluster.is_paused else _scheduled(state, lambda row: row.host_id == host.id):
-        if isinstance(schedule := each.schedule, str) or not each.volumes:
+    for each in () if state.cluster.is_paused else finish(_scheduled(state, host.id)):
+        if isinstance(schedule := each.schedule, str) or not each.volumes or each.row.id in skipped:
             continue
         if blocking_claim(host, (volume.name for volume in each.volumes), "backup"):
             continue  # It would be refused, and keep the others waiting.
-        if _is_on_trial(state, each.row):
+        if _is_on_trial(state, each.row) or (schedule.mode == "stopped" and has_not_been_healthy(each.row)):
             continue
         since, wait = each.row.created, min(schedule.every_ms, FIRST_MS)
         if each.last is not None:
@@ -161,11 +204,49 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
     return min(found, key=lambda each: each[0], default=None)
 
 
+def check_command(state: State, environment_id: int) -> CreateVolumeTask | None:
+    """Return the command, without `uuid`, that checks an environment's repository; None if no host is up.
+
+    It goes to the host with the latest successful task, which is known to have restic and to reach the repository.
+    """
+    succeeded = {row.host_id: row.id for row in state.volume_tasks.values() if row.finished and not row.has_failed}
+    hosts = (
+        row.id for row in state.hosts.values() if row.environment_id == environment_id and row.up and not row.removed
+    )
+    if (host_id := max(hosts, key=lambda each: (succeeded.get(each, 0), -each), default=None)) is None:
+        return None
+    return CreateVolumeTask(uuid="", environment_id=environment_id, host_id=host_id, operation="check", volumes=())
+
+
+def due_check(state: State, host: Host, now: int) -> CreateVolumeTask | None:
+    """Return the command for the regular check of the repository, if that is due and is this host's duty."""
+    if (row := repository_of(state, host.environment_id)) is None or state.cluster.is_paused:
+        return None
+    tasks = (each for each in state.volume_tasks.values() if each.environment_id == row.environment_id)
+    tried_at = max([row.created, *(each.created for each in tasks if each.operation == "check")])
+    has_passed = row.checked_at and not row.check_failure
+    if now < tried_at + CHECK_RETRY_MS or (has_passed and now < row.checked_at + CHECK_INTERVAL_MS):
+        return None
+    command = check_command(state, host.environment_id)
+    return command if command is not None and command.host_id == host.id else None
+
+
 def _is_on_trial(state: State, row: Container) -> bool:
     """Whether an upgrade is judging how steadily the container's service runs, which a backup's pause would disturb."""
     service = state.services.get(row.service_id or 0)
     upgrade = service.upgrade if service is not None and service.state == "upgrading" else None
     return upgrade is not None and bool(upgrade.roll_back_after_ms or upgrade.monitor_ms)
+
+
+def unscheduled_data(state: State) -> Iterator[Container | None]:
+    """Yield the containers of services with data that no schedule covers, unless a user has chosen `never`.
+
+    None lets the caller run other tasks.
+    """
+    covered = {(each.row.host_id, one.name) for each in (yield from _scheduled(state)) for one in each.volumes}
+    for _, row in (yield from _candidates(state, None)):
+        volumes = volumes_of_container(state, row) if row.service_id and "every" not in _settings_of(state, row) else ()
+        yield row if any((row.host_id, each.name) not in covered for each in volumes) else None
 
 
 def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, int] | None]:
@@ -174,7 +255,7 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
     `message` says what is wrong, and `due` is the time since which a backup has been missing. Each healthy schedule
     yields None instead, so that the caller can let other tasks run.
     """
-    for each in _scheduled(state, lambda row: True):
+    for each in (yield from _scheduled(state)):
         due = each.row.created
         if each.last_good is not None and not isinstance(each.schedule, str):
             due = each.last_good.created + each.schedule.every_ms
@@ -184,13 +265,15 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
 def _problem_of(state: State, each: _Scheduled, now: int) -> str:
     if isinstance(each.schedule, str):
         return each.schedule
-    if repository_of(state, each.row.environment_id) is None:
+    if (repository := repository_of(state, each.row.environment_id)) is None:
         return NO_REPOSITORY
     if each.last is not None and each.last.has_failed:
         return f"the last one has failed: {each.last.message[:400]}"
     age = now - (each.last_good or each.row).created
-    if age <= 2 * each.schedule.every_ms + LATE_MS:
+    service = state.services.get(each.row.service_id or 0)
+    is_new = now - max(repository.backup_changed_at, service.backup_changed_at if service else 0) <= LATE_MS
+    if is_new or age <= 2 * each.schedule.every_ms + LATE_MS:
         return ""
     if not each.volumes:
-        return f"it has the label {BACKUP_LABEL}, but no data on its host: see Volumes in docs/services.md"
+        return "it has a backup schedule, but no data on its host: see Volumes in docs/services.md"
     return f"overdue, there was none for {age // 3_600_000} h"

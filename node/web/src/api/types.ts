@@ -201,6 +201,10 @@ export interface AzureConfig extends Resource {
 export interface BackupRepository extends Resource {
   readonly accessKey: string | null;
   readonly accountId: string | null;
+  readonly backup: Readonly<Record<string, string>> | null;
+  readonly checkFailure: string | null;
+  readonly checked: string | null;
+  readonly checkedTS: number | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
@@ -1623,7 +1627,7 @@ export interface Problem extends Resource {
   readonly affects: readonly string[];
   readonly cause: string | null;
   readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "container-failed" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
-  readonly severity: "critical" | "warning";
+  readonly severity: "critical" | "warning" | "notice";
   readonly since: string | null;
   readonly sinceTS: number | null;
   readonly subjectId: string | null;
@@ -2023,6 +2027,7 @@ export interface Service extends Resource {
   readonly accountId: string | null;
   readonly anonymousVolumes: readonly string[] | null;
   readonly assignServiceIpAddress: boolean;
+  readonly backup: Readonly<Record<string, string>> | null;
   readonly condition: "down" | "failed" | "unknown" | "stuck" | "unhealthy" | "degraded" | "changing" | "ok" | "completed" | "stopped";
   readonly createIndex: number | null;
   readonly created: string | null;
@@ -2425,6 +2430,8 @@ export interface Volume extends Resource {
   readonly isHostPath: boolean;
   readonly isPrunable: boolean;
   readonly kind: string | null;
+  readonly lastBackup: string | null;
+  readonly lastBackupTS: number | null;
   readonly name: string | null;
   readonly path: string | null;
   readonly removed: string | null;
@@ -2473,7 +2480,7 @@ export interface VolumeTask extends Resource {
   readonly loseData: boolean | null;
   readonly mode: "live" | "paused" | "stopped" | null;
   readonly name: string | null;
-  readonly operation: "backup" | "restore";
+  readonly operation: "backup" | "restore" | "check";
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly snapshots: Readonly<Record<string, string>> | null;
@@ -2482,6 +2489,7 @@ export interface VolumeTask extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+  readonly volumeNames: readonly string[];
   readonly volumes: readonly string[];
 }
 

@@ -10,7 +10,7 @@ import sqlite3
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Collection
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -27,10 +27,11 @@ from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
 from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic
 from node.capabilities.volumes.backups.swapping import make_staging, swap_all
+from node.commands import Observation, ReportContainers
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
-from node.ports import MountingContainer
+from node.ports import EngineError, MountingContainer
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
@@ -155,15 +156,47 @@ async def test_a_paused_backup_has_all_volumes_as_they_were_at_the_pause_and_lea
     site.files.before_pause = write
     async with site.daemon():
         assert not (await site.does(mode="paused", volumes=(DB, replace(DB, title="log", name="log")))).has_failed
-    snapshots = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
+    *snapshots, marker = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
     assert (len(pauses), len(snapshots), all(each.get("parent") for each in snapshots)) == (1, 2, True)
     for each in snapshots:
         assert await site.restic.run("dump", each["id"], "/_data/file", timeout=60) == b"at the pause"
 
-    # Without the last snapshot, as when the host dies before it, the first one fits no other.
+    # Without the commit marker, as when the host dies before it, no snapshot of the backup counts.
     assert [each.is_torn for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync)] == [False]
-    await site.restic.run("forget", snapshots[-1]["id"], timeout=60)
+    await site.restic.run("forget", marker["id"], timeout=60)
     assert [each.is_torn for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync)] == [True]
+
+
+async def whole_snapshots(site: Site) -> list[str]:
+    return [each.id for each in await list_snapshots(site.restic, "db", trio.to_thread.run_sync) if not each.is_torn]
+
+
+async def test_a_snapshot_does_not_count_if_the_daemon_dies_before_it_has_judged_it(site: Site) -> None:
+    """Restic saves a snapshot even if it lacks files, and says so only by its exit status."""
+    await site.restic.run("backup", "--stdin", "--tag", "corral-volume,volume=db", stdin=b"of 0.4.0", timeout=60)
+    (old,) = await whole_snapshots(site)
+    async with site.daemon():
+        site.replica.apply(task(mode="paused"))
+        await until(lambda: len(list(Path(site.restic.location).glob(f"snapshots/{'?' * 64}"))) == 3)
+    assert await whole_snapshots(site) == [old]
+
+
+@pytest.mark.tier(4)
+async def test_the_snapshots_of_a_failed_backup_push_out_no_whole_ones(site: Site) -> None:
+    fields = {"mode": "paused", "keep": {"last": 2}}
+    async with site.daemon():
+        await site.does(**fields)
+        (first,) = await whole_snapshots(site)
+        site.files.before_pause = site.files.locate("log").rmdir
+        assert (await site.does(**fields, volumes=(DB, replace(DB, title="log", name="log")))).has_failed
+        assert await whole_snapshots(site) == [first]
+        site.files.before_pause = lambda: None
+        await site.does(**fields)
+        assert (await whole_snapshots(site))[1:] == [first]
+        for _ in range(2):
+            await site.does(keep={"last": 1})
+    left = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
+    assert len(left) == 3, "one snapshot, its commit marker, and the marker that the next backup removes"
 
 
 async def test_a_write_through_mmap_that_leaves_the_times_of_its_file_is_backed_up(site: Site) -> None:
@@ -260,6 +293,26 @@ async def test_containers_do_not_stay_paused_while_another_host_has_the_lock(sit
         assert not (await site.ends(backup)).has_failed
 
 
+@pytest.mark.tier(4)
+async def test_a_check_gives_way_to_a_restore_and_then_finds_the_damage(site: Site) -> None:
+    await site.restic.run("backup", "--stdin", stdin=b"other data", timeout=60)
+    (index,) = Path(site.restic.location, "index").iterdir()
+    async with site.daemon():
+        await site.does()
+        (snapshot,) = await whole_snapshots(site)
+        index.unlink()
+        lock = await trio.to_thread.run_sync(ExclusiveLock, site)  # The check cannot end meanwhile.
+        try:
+            check = site.replica.apply(task(operation="check", volumes=())).id
+            await until(lambda: site.replica.state.volume_tasks[check].started is not None)
+            assert not (await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot),))).has_failed
+            assert site.replica.state.volume_tasks[check].finished is None
+        finally:
+            lock.release()
+        assert (await site.ends(check)).has_failed
+    assert "repository contains errors" in site.replica.state.backup_repositories[1].check_failure
+
+
 async def test_a_damaged_snapshot_leaves_the_old_data_in_use(site: Site) -> None:
     site.rows(more=100)
     async with site.daemon():
@@ -294,6 +347,18 @@ async def test_the_next_daemon_lets_go_what_a_killed_one_has_held(site: Site, mo
     async with site.daemon():
         assert "interrupted" in (await site.ends(task_id)).message
     assert await site.runs()
+
+
+@pytest.mark.parametrize("history", [("starting",), ("starting", "unhealthy"), ("healthy",), ("healthy", "unhealthy")])
+async def test_a_backup_stops_only_containers_that_have_been_healthy(site: Site, history: tuple[Any, ...]) -> None:
+    for health in history:
+        seen = replace(site.replica.state.containers[1].seen, health=health)
+        site.replica.apply(ReportContainers(node=node_id(1), observations=(Observation(container_id=1, seen=seen),)))
+    with nullcontext() if "healthy" in history else pytest.raises(EngineError, match="use the mode paused"):
+        await site.quiescer().quiesce("stopped", readers=False)
+    assert await site.runs() == ("healthy" not in history)
+    async with site.quiescer().holding(["db"], "stopped", "restore"):
+        assert not await site.runs()
 
 
 async def test_the_agent_is_kept_from_the_containers_of_held_data_only(site: Site) -> None:
@@ -331,8 +396,9 @@ async def _backs_up_while_swapped(site: Site, outside: Path, **fields: Any) -> V
 async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(site: Site, tmp_path: Path) -> None:
     async with site.daemon():
         ended = await _backs_up_while_swapped(site, tmp_path / "outside")
-    assert b"of outside" not in await site.restic.run("dump", "latest", "/", timeout=60)
+    assert b"of outside" not in await site.restic.run("dump", "--tag", "volume=db", "latest", "/", timeout=60)
     assert "without files that went away" in ended.message
+    assert "not crash-consistent" in ended.message
 
 
 @pytest.mark.tier(4)
