@@ -36,6 +36,7 @@ from node.api.definitions.stack_plans import (
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
+from node.api.existing_volumes import record_existing_volumes
 from node.api.pages import explorer
 from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_package
@@ -414,6 +415,7 @@ class Api:
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
                     return 200, render(call, STACK_PLAN, plan)
+            await record_existing_volumes(call, command)
             done = await self._replica.submit(command)
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None

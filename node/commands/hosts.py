@@ -157,6 +157,19 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """What to do with the host's cloud VM, if it has one. If empty, the VM stays and is reported as left over."""
 
 
+class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Record that the named volume `name` exists on these hosts, so that its containers are placed there.
+
+    Nothing changes if the environment already has a home for the volume.
+    """
+
+    SUBMITTED_BY = "user"
+    SINCE = 5
+
+    name: str
+    host_ids: tuple[int, ...]
+
+
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove the volume or bind-mounted folder `name` from the data that the cluster records for a host.
 

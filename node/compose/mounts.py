@@ -92,9 +92,7 @@ class MountParser:
         if settings is None:
             return key if source.source.is_legacy else self._undeclared(source), None
         if _is_external(settings):
-            settings["external"].warn(
-                "a host that lacks an external volume makes an empty one: place its service by labels"
-            )
+            settings["external"].warn("if no host has an external volume, an empty one is created")
         driver = read_driver(settings["driver"]) if "driver" in settings else "local"
         options = values.mapping(settings["driver_opts"]) if "driver_opts" in settings and driver else {}
         if driver == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")) and options.get("device"):

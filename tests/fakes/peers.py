@@ -1,5 +1,6 @@
 """A peer link for tests of a single node."""
 
+from node.capabilities.volumes.inventory import LIST_VOLUMES
 from node.parts import Part
 from node.peers.rpc import LinkDownError, PeerCaller, RpcHandler
 from protocol.ids import NodeId
@@ -21,3 +22,12 @@ class LoopbackLink:
         if node != self._me:
             raise LinkDownError("no host is reached from here")
         return await self._handlers[kind](PeerCaller(node, "this node"), payload)
+
+
+class EmptyHostsLink(LoopbackLink):
+    """A LoopbackLink on which the other hosts answer one request: they list no volumes."""
+
+    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        if node != self._me and kind == LIST_VOLUMES.kind:
+            return LIST_VOLUMES.reply.encode([])
+        return await super().request(node, kind, payload, timeout=timeout)

@@ -78,6 +78,7 @@ def _backups(state: State) -> Choices:
             yield c.ReportVolumeTask, {"id": task.id, "node": state.hosts[task.host_id].node}
             yield c.CancelVolumeTask, {"id": task.id}
     for host in _live(state.hosts):
+        yield c.RecordVolumeHomes, {"name": "found", "host_ids": (host.id,)}
         for name, _ in host.volumes:
             yield c.ForgetVolume, {"host_id": host.id, "name": name}
 

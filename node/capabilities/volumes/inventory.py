@@ -16,7 +16,6 @@ import trio
 from node.model import Host
 from node.parts import Part
 from node.peers.rpc import (
-    EMPTY,
     TEXT,
     PeerCaller,
     PeerClient,
@@ -43,7 +42,8 @@ MAX_VOLUMES = 2048
 """Most volumes that are listed per host."""
 
 
-LIST_VOLUMES = Rpc(Kind.VOLUMES, EMPTY, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
+LIST_VOLUMES = Rpc(Kind.VOLUMES, TEXT, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
+"""Lists the volumes with the given names, which are separated by spaces, or all volumes if the request is empty."""
 REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
 """Removes a volume by name.  Returns why Docker has refused, or an empty string."""
 
@@ -77,7 +77,7 @@ class VolumeInventory:
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
-        handlers = LIST_VOLUMES.serve(lambda *_: self._list_here()) | REMOVE_VOLUME.serve(self._handle_removal)
+        handlers = LIST_VOLUMES.serve(self._handle_listing) | REMOVE_VOLUME.serve(self._handle_removal)
         return Part("volumes", self.run, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -109,6 +109,11 @@ class VolumeInventory:
         self._asked_at |= {host.id: trio.current_time() for host in due[:MAX_ASKED]}
         await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)
 
+    async def find(self, hosts: Collection[Host], names: Collection[str]) -> dict[int, set[str]]:
+        """Return which of the volumes `names` each host has now, by host id. Hosts that do not answer are left out."""
+        replies = await LIST_VOLUMES.gather(self.link, hosts, " ".join(sorted(names)))
+        return {host_id: {each.name for each in found} for host_id, found in replies.items()}
+
     async def remove(self, host: Host, name: str) -> None:
         """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
         try:
@@ -127,10 +132,12 @@ class VolumeInventory:
         return ""
 
     async def _ask(self, host: Host) -> None:
-        found = await LIST_VOLUMES.call(self.link, host.node, None)
+        found = await LIST_VOLUMES.call(self.link, host.node, "")
         self._known[host.id] = {each.name: each for each in found[:MAX_VOLUMES]}
 
-    async def _list_here(self) -> list[EngineVolume]:
+    async def _handle_listing(self, caller: PeerCaller, names: str) -> list[EngineVolume]:
+        if wanted := set(names.split()):
+            return [each for each in await self.engine.list_volumes() if each.name in wanted]
         self._wanted.set()
         with trio.move_on_after(SIZES_TIMEOUT):
             await self._measured.wait()

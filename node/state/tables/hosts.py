@@ -15,6 +15,7 @@ from node.commands import (
     MarkHostUp,
     NoteOnsets,
     RaiseFeatureLevel,
+    RecordVolumeHomes,
     RemoveHost,
     RemoveMachine,
     ReportAlarms,
@@ -23,14 +24,25 @@ from node.commands import (
     SetHostState,
     UpdateHost,
 )
-from node.model import MAX_LEFT_PODS, MAX_STATUS_MESSAGE, SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
+from node.model import (
+    MAX_LEFT_PODS,
+    MAX_STATUS_MESSAGE,
+    SILENT_ENGINE,
+    Container,
+    Done,
+    Host,
+    JoinToken,
+    RefusedError,
+    Service,
+)
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
 from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
-from node.state.resources.volumes import data_on_host, without_volumes
+from node.state.resources.holds import is_held_volume
+from node.state.resources.volumes import MAX_NAME, data_on_host, is_folder, trim_volumes, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import machine_of_host, remove_machine
@@ -339,6 +351,27 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     request_key_rotation(txn, "removal")
     drop_lost_keys(txn)
     return Done("host", row.id)
+
+
+@handles(RecordVolumeHomes)
+def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
+    """Add a volume that was created outside the cluster to its hosts' lists, unless it has got a home meanwhile."""
+    name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
+    if not 0 < len(name) <= MAX_NAME or is_folder(name) or len({row.environment_id for row in rows}) != 1:
+        raise RefusedError("InvalidOption", "expected the name of a volume, and hosts of one environment")
+
+    def exists(service_id: int) -> bool:
+        found = txn.table(Service).get(service_id)
+        return found is not None and found.removed is None
+
+    environment_id = rows[0].environment_id
+    hosts = (row for row in txn.table(Host).values() if row.environment_id == environment_id and row.removed is None)
+    has_home = txn.allocations.volumes.get((environment_id, name)) or any(name in dict(row.volumes) for row in hosts)
+    for row in rows:
+        if not has_home and not is_held_volume(row, name):
+            volumes = (*row.volumes, (name, 0))
+            txn.put(msgspec.structs.replace(row, volumes=trim_volumes(volumes, [each for _, each in volumes], exists)))
+    return Done("host", rows[0].id)
 
 
 @handles(ForgetVolume)

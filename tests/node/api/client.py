@@ -43,7 +43,7 @@ from tests.fakes.consensus import run_here
 from tests.fakes.directory import AnyProvider
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.machines import FakeCloud
-from tests.fakes.peers import LoopbackLink
+from tests.fakes.peers import EmptyHostsLink, LoopbackLink
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
 from tests.fakes.signing import FixedKeys, derive_keys
@@ -165,7 +165,7 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "restored": RestoredHosts(me, replica, engine, link, run_here),
         "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
         "usages": HostUsageCache(Machine(), link, replica.now_ms),
-        "volumes": VolumeInventory(replica, engine, link),
+        "volumes": VolumeInventory(replica, engine, EmptyHostsLink(NodeId(""))),
         "wheels": WheelStore(Path(os.devnull), link, run_here),
     }
 
@@ -214,6 +214,7 @@ class Client:
         usages: object = None,
         join_secrets: object = None,
         logs: object = None,
+        volumes: VolumeInventory | None = None,
         offload: Offload = trio.to_thread.run_sync,
         linearizable_read: Callable[[float], Awaitable[None]] | None = None,
     ) -> None:
@@ -226,6 +227,7 @@ class Client:
             usages=usages,
             join_secrets=join_secrets,
             logs=logs,
+            volumes=volumes,
             audit=self.audited.append,
             offload=offload,
             linearizable_read=linearizable_read,

@@ -39,7 +39,7 @@ from node.ports import ContainerSpec, EngineContainer, MemberView
 from node.state.tables.health import container_health
 from protocol.ids import NodeId
 from tests.fakes.lookups import FakeLookups
-from tests.fakes.peers import LoopbackLink
+from tests.fakes.peers import EmptyHostsLink
 from tests.fakes.planning import plan
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
@@ -224,7 +224,7 @@ def serving(folder: Path) -> Iterator[Served]:
         tcp = await open_tcp_listeners("127.0.0.1", 0)
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
         audit_writer = AuditWriter(ME, replica)
-        link = LoopbackLink(ME)
+        link = EmptyHostsLink(ME)
         volumes = VolumeInventory(replica, engine, link)
         streams = Streams(ME, replica, engine, NoLink(), connect_orchestrator=lambda name: engine.connect())
         finder = ManualBuildFinder(ME, replica, engine, link)

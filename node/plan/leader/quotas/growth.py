@@ -177,6 +177,11 @@ def _preference(state: State, command: c.SetPreference) -> Growth:
     return Growth(command.account_id, new - (0 if old is None else size_of(old)))
 
 
+def _volume_homes(state: State, command: c.RecordVolumeHomes) -> Growth:
+    rows = [state.hosts[each] for each in set(command.host_ids) if each in state.hosts]
+    return Growth(rows[0].environment_id, len(rows) * (len(command.name.encode()) + LINK_BYTES)) if rows else NOTHING
+
+
 def _host_report(state: State, command: c.ReportHost | c.ClaimHost) -> Growth:
     row = host_of_node(state, command.node)
     return NOTHING if row is None else Growth(row.environment_id, _longer_by(row, command))
@@ -397,6 +402,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ReportOrchestrator: _reserved(_command_size),
     **dict.fromkeys((c.ReportAlarms, c.NoteOnsets), _reserved(_command_size)),
     **dict.fromkeys((c.ClaimSwarm, c.RecordSwarm, c.RecoverSwarm), _reserved(_command_size)),
+    c.RecordVolumeHomes: _volume_homes,
     c.CreateService: _service,
     c.AddBuiltInBalancer: _reserved(_built_in_balancer),
     c.UpdateService: _service_change,
