@@ -579,6 +579,8 @@ class MountingContainer(msgspec.Struct, frozen=True):
     writes: bool
     """Whether the mount is writable."""
     is_paused: bool
+    is_foreign: bool = False
+    """Whether something other than this cluster has created the container."""
 
 
 class VolumeFiles(Protocol):

@@ -1,5 +1,7 @@
 """Builds the daemon's parts (long-running components) for this host's containers, network, DNS and images."""
 
+from functools import partial
+
 from dns.control import ServerOptions
 from dns.messages import VERSION as DNS_PROTOCOL
 from node.api.sockets.feed import Feed
@@ -94,6 +96,7 @@ class HostParts:
 
     def _make_agent(self) -> Agent:
         base, adapters = self._base, self._base.adapters
+        files = adapters.volume_files
         return Agent(
             base.me,
             base.consensus,
@@ -106,6 +109,7 @@ class HostParts:
             is_fenced=lambda: base.fence.is_fenced,
             balancers=self.balancers,
             quiescer=self.quiescer,
+            containers_with=None if files is None else partial(adapters.offload, files.containers_with),
             signing_key=base.keys.lasting,
             fetch=lambda image: self.images.fetch(image),
             on_list=self.guard.note if self.guard else lambda containers: None,

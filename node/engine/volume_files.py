@@ -58,7 +58,8 @@ class DockerVolumeFiles:
             ]
             if mounts:
                 writes, title = any(each["RW"] for each in mounts), "".join(row["Names"][:1]).lstrip("/")
-                found.append(MountingContainer(row["Id"], title, writes, row["State"] == "paused"))
+                is_foreign = (row.get("Labels") or {}).get(OWNER_LABEL) != self.cluster_id
+                found.append(MountingContainer(row["Id"], title, writes, row["State"] == "paused", is_foreign))
         return found
 
     def pause(self, external_id: str) -> None:

@@ -9,7 +9,7 @@ A hold is a record in the state that keeps containers stopped while their volume
 
 import dataclasses
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -64,11 +64,12 @@ from node.plan.host.agent_steps import (
     pruned,
     stop_timeout_of,
 )
-from node.ports import Engine, EngineContainer, EngineError, SecretFiles, Unavailable
+from node.ports import Engine, EngineContainer, EngineError, MountingContainer, SecretFiles, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.rules.privileges import requests_api_key
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 from protocol.ids import NodeId
 
 DEBOUNCE_DELAY = 0.005
@@ -108,6 +109,7 @@ class Agent:
     If `ready` is given, no container starts until it is set, which means that the network is up.
 
     `fetch` gets an image from another host. `balancers` prepares the files of load balancer containers.
+    `containers_with` returns the running containers that mount any of the given volumes, including foreign ones.
     """
 
     def __init__(
@@ -127,6 +129,7 @@ class Agent:
         on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
         quiescer: Quiescer | None = None,
         fetch: Fetch | None = None,
+        containers_with: Callable[[Collection[str]], Awaitable[list[MountingContainer]]] | None = None,
     ) -> None:
         """`seal_private` opens registry passwords and secrets, and `signing_key` makes the API keys of containers.
 
@@ -141,13 +144,13 @@ class Agent:
         self._now_ms = now_ms
         self._seal_private = seal_private
         self._host_search = host_search
-        self._is_refused = is_refused
-        self._is_fenced = is_fenced
+        self._is_refused, self._is_fenced = is_refused, is_fenced
         self._balancers = balancers
         self._signing_key = signing_key
         self._on_list = on_list
         self._quiescer = quiescer
         self._fetch = fetch
+        self._containers_with = containers_with
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(MAX_PARALLEL_STEPS)
         self._reporting = trio.Lock()
@@ -389,6 +392,8 @@ class Agent:
                 with trio.CancelScope() as scope:
                     if isinstance(action, Pull):
                         self._pulls[action.key] = scope
+                    if isinstance(action, Launch):
+                        await self._check_no_foreign_writer(action.exclusive_volumes)
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
                         await self._balancers.prepare(action.key)
                     result = await execute_action(self._engine, self._with_key(action), self._seal_private, self._fetch)
@@ -405,6 +410,20 @@ class Agent:
             finally:
                 self._pulls.pop(action.key, None)
         self.wakeup.set()
+
+    async def _check_no_foreign_writer(self, volumes: Iterable[str]) -> None:
+        """Raise EngineError if a running container that the cluster does not manage writes to one of `volumes`."""
+        if self._containers_with is None:
+            return
+        for name in volumes:
+            for other in await self._containers_with([name]):
+                if other.is_foreign and other.writes:
+                    raise EngineError(
+                        "failed",
+                        f"the container {other.name} outside Corral writes to {name}, and this one starts when that"
+                        " stops: `node compose up -d --adopt` takes a Docker Compose project over; the label"
+                        f" {VOLUMES_LABEL}={SHARED} permits both, which corrupts a database",
+                    )
 
     def _with_key(self, action: AnyAction) -> AnyAction:
         """Add the secret API key to the environment of a Create action, if the container's labels request one."""

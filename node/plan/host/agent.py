@@ -52,7 +52,9 @@ from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.holds import hold_applies
 from node.state.resources.slot_volumes import limit_anonymous_volumes
+from node.state.resources.volumes import is_folder, sources_of
 from node.state.rules.privileges import PULL_LABEL
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 from node.state.tables.drains import with_effective_desired
 from node.state.units import unit_dependencies
 
@@ -189,6 +191,7 @@ def host_steps(
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
+                step = _with_exclusive_volumes(step, row)
                 slots.note(row, actions.take(stop_delays.delay(step, row, now)))
             seen = _with_quiesce_reason(_status_of(state, host, row, there, attempt, problems or {}), quiesced or {})
         except Exception as error:
@@ -599,6 +602,17 @@ def _with_secrets(
 
 def _with_balancer(step: AnyAction | _Wait | None, row: Container, state: State) -> AnyAction | _Wait | None:
     return replace(step, is_balancer=True) if isinstance(step, Launch) and runs_haproxy(row, state) else step
+
+
+def _with_exclusive_volumes(step: AnyAction | _Wait | None, row: Container) -> AnyAction | _Wait | None:
+    """Name the volumes that must have no foreign writer, in a way that never costs a running container.
+
+    A restart is exempt. A creation without a start is not, so that an upgrade fails before the old container stops.
+    """
+    if not isinstance(step, Create | Start) or row.launch.is_system or row.launch.labels.get(VOLUMES_LABEL) == SHARED:
+        return step
+    written = (name for name, writes in sources_of(row.launch).items() if writes and not is_folder(name))
+    return replace(step, exclusive_volumes=tuple(written))
 
 
 def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, version: int) -> AnyAction | None:

@@ -1,6 +1,6 @@
 """The agent with a real plan and an engine in memory: it creates, repairs and removes containers, and reports once."""
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from math import inf
@@ -14,8 +14,10 @@ from node.commands import (
     CreateService,
     CreateStack,
     RemoveService,
+    RestartContainer,
     SetContainerDesired,
     UpdateService,
+    UpgradeService,
 )
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
@@ -24,7 +26,7 @@ from node.host.agent import ENGINE_RETRY, MAX_PARALLEL_STEPS, Agent
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
 from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.spec import UUID_LABEL
-from node.ports import ContainerSpec, EngineContainer, EngineError, Login
+from node.ports import ContainerSpec, EngineContainer, EngineError, Login, MountingContainer
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch
 
@@ -52,6 +54,11 @@ class SharedEngine(MemoryEngine):
     """That of its images."""
     hanging: frozenset[str] = frozenset()
     """Calls that do not return as long as they are named here."""
+    mounting: tuple[MountingContainer, ...] = ()
+    """The other containers that mount the volume `db`."""
+
+    async def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
+        return list(self.mounting) if "db" in names else []
 
     async def create(self, spec: ContainerSpec) -> str:
         await trio.sleep(self.creation_takes)
@@ -127,7 +134,7 @@ async def one_host(*, is_ready: bool = True) -> AsyncIterator[OneHost]:
         if is_ready:
             ready.set()
         engine = SharedEngine(now_ms)
-        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms)
+        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, containers_with=engine.containers_with)
         consensus.listen(lambda state, changes: loop.wakeup.set())
         consensus.listen(lambda state, changes: agent.wakeup.set())
         await nursery.start(loop.run)
@@ -464,3 +471,42 @@ async def test_image_of_another_platform_is_pulled_again_however_long_it_takes(a
         host.engine.pull_takes = 40
         await host.create_service(launch=launch(platform="linux/arm64"))
         await until(lambda: host.are_running(1))
+
+
+DATABASE = launch(data_volumes=("db:/data",))
+FOREIGN_WRITER = MountingContainer("1", "shop-db-1", writes=True, is_paused=False, is_foreign=True)
+
+
+@pytest.mark.parametrize(
+    ("config", "other", "waits"),
+    [
+        (DATABASE, FOREIGN_WRITER, True),
+        (DATABASE, MountingContainer("1", "reader", writes=False, is_paused=False, is_foreign=True), False),
+        (DATABASE, MountingContainer("1", "r-shop_job_1", writes=True, is_paused=False), False),
+        (launch(data_volumes=("db:/data:ro",)), FOREIGN_WRITER, False),
+        (launch(data_volumes=("db:/data",), labels={"corral.volumes": "shared"}), FOREIGN_WRITER, False),
+    ],
+)
+async def test_writer_waits_while_a_foreign_container_writes_to_its_volume(
+    autojump_clock: MockClock, config: LaunchConfig, other: MountingContainer, waits: bool
+) -> None:
+    async with one_host() as host:
+        host.engine.mounting = (other,)
+        await host.create_service(launch=config)
+        await trio.sleep(10)
+        assert (not host.held(), "shop-db-1 outside Corral" in str(host.rows()[0].seen.message)) == (waits, waits)
+        host.engine.mounting = ()
+        await until(lambda: host.are_running(1))
+
+
+async def test_foreign_writer_costs_no_running_container(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        service_id = await host.create_service(launch=DATABASE)
+        await until(lambda: host.are_running(1))
+        host.engine.mounting = (FOREIGN_WRITER,)
+        await host.consensus.submit(RestartContainer(id=1))
+        await trio.sleep(10)
+        newer = launch(image_uuid="docker:db:2", data_volumes=DATABASE.data_volumes)
+        await host.consensus.submit(UpgradeService(id=service_id, launch=newer))
+        await trio.sleep(20)
+        assert [(row.seen.status, row.seen.starts) for row in host.rows()] == [("running", 2), ("error", 0)]
