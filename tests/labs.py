@@ -2,8 +2,11 @@
 
 import os
 import re
+import shutil
+import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -36,3 +39,11 @@ def abandoned(purpose: str) -> list[str]:
     there = procs.labs().union(os.listdir(root) if root.exists() else ())
     runs = {name: re.fullmatch(rf"{re.escape(purpose)}-(\d+)(-[a-z]+)?", name) for name in there}
     return sorted(name for name, run in runs.items() if run is not None and not procs.is_alive(int(run[1])))
+
+
+def install_docker_compose(folder: Path) -> Path:
+    """Install Docker Compose below `folder`, and return the program's path. Debian 12 has only its predecessor."""
+    assert shutil.which("micromamba"), "install micromamba, which fetches Docker Compose from conda-forge"
+    words = ["micromamba", "create", "--yes", "--quiet", "-p", f"{folder}/env", "-c", "conda-forge"]
+    subprocess.run([*words, "docker-compose=2"], check=True, timeout=280)
+    return next(folder.rglob("docker-compose"))

@@ -1,7 +1,5 @@
 """The lab's images of real applications behave as the official ones, under plain Docker and Docker Compose."""
 
-import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +8,7 @@ import pytest
 from scripts.demolib.cluster import eventually
 from scripts.demolib.shop import PROJECT, copy_project
 from scripts.lablib import Lab, LabError, cli
-from tests.labs import own_lab
+from tests.labs import install_docker_compose, own_lab
 
 pytestmark = pytest.mark.tier(4)
 
@@ -64,18 +62,9 @@ def test_database_is_set_up_once_in_its_volume(lab: Lab, image: str, variables: 
     run(lab, f"docker rm -fv {first} {second}")
 
 
-@pytest.fixture
-def docker_compose(tmp_path: Path) -> Path:
-    """The program of Docker Compose; Debian 12 has only its predecessor."""
-    assert shutil.which("micromamba"), "install micromamba, which fetches Docker Compose from conda-forge"
-    words = ["micromamba", "create", "--yes", "--quiet", "-p", f"{tmp_path}/env", "-c", "conda-forge"]
-    subprocess.run([*words, "docker-compose=2"], check=True, timeout=280)
-    return next(tmp_path.rglob("docker-compose"))
-
-
-def test_example_shop_runs_with_docker_compose(lab: Lab, docker_compose: Path) -> None:
+def test_example_shop_runs_with_docker_compose(lab: Lab, tmp_path: Path) -> None:
     copy_project(lab, "h1")
-    compose = f"cd {PROJECT}; {docker_compose} -f compose.yaml -f compose.local.yaml"
+    compose = f"cd {PROJECT}; {install_docker_compose(tmp_path)} -f compose.yaml -f compose.local.yaml"
     run(lab, f"{compose} up -d --wait")
     order = """curl -s -o /dev/null -w '%{http_code}' 127.0.0.1:8000/orders -d '{"id": "a", "product": "hat", """
     assert [run(lab, f"""{order} "quantity": {each}}}'""") for each in (0, 2, 2)] == ["400", "201", "200"]

@@ -15,6 +15,7 @@ import msgspec
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import one_off_body, run_container, run_options
+from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
@@ -243,6 +244,9 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
     "--here", is_flag=True, help="Keep the stack on the local host, and bind-mount relative paths as Docker does."
 )
 @click.option("--anywhere", is_flag=True, help="Undo --on and --here.")
+@click.option(
+    "--adopt", is_flag=True, help="Stop the project's containers of Docker Compose, and take their data over."
+)
 @_batch_options(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
@@ -255,7 +259,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     Services that exist get new containers only with --upgrade.  The old ones are kept until --confirm-upgrade, so that
     --rollback can start them again.
     """
-    pull, builds = given.pop("pull"), given.pop("build")
+    pull, builds, adopts = given.pop("pull"), given.pop("build"), given.pop("adopt")
     given["upgrade"] |= builds
     where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"))
     if sum(map(bool, where)) > 1:
@@ -263,6 +267,8 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     options = PlanOptions(interval_ms=given.pop("interval"), **given)
     if options.rollback and (options.confirm_upgrade or options.prune or builds):
         raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
+    if options.rollback and adopts:
+        raise click.UsageError("--rollback does not go with --adopt")
     deployment = _load_deployment(
         session, services, warns=not options.rollback, deploys=not (only_plan or options.rollback), where=where
     )
@@ -271,13 +277,18 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
             deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
         )
     plan = deployment.plan(services, options)
+    adopted = find_adoptable(deployment, plan, abandons_data=options.abandon_data) if adopts else []
     if only_plan:
+        for each in adopted:
+            session.note(f"would stop {each.title}")
         _print_plan(session, plan, f"nothing to do in stack {deployment.stack.name}")
         return
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
     if pull and (outdated := deployment.pull(names, cached=False)):
         plan = deployment.plan(services, replace(options, new_builds=outdated))
-    deployment.up(plan, no_deps=options.no_deps)
+    deployment.up(
+        plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None
+    )
     report_data_hosts(deployment.project, deployment.stack, deployment.report)
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))

@@ -79,11 +79,18 @@ class Deployment:
         except PlanError as error:
             raise self.stack.explain(error) from None
 
-    def up(self, plan: Sequence[PlanEntry], *, starts: bool = True, no_deps: bool = False) -> None:
+    def up(
+        self,
+        plan: Sequence[PlanEntry],
+        *,
+        starts: bool = True,
+        no_deps: bool = False,
+        before_start: Callable[[], None] = lambda: None,
+    ) -> None:
         """Apply `plan`, and wait until its services run.
 
         With `starts` false, as for `compose create`, services are only created. With `no_deps`, they do not wait for
-        dependencies that are outside the plan.
+        dependencies that are outside the plan. `before_start` is called when all services exist.
         """
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
         for each in plan:
@@ -95,6 +102,7 @@ class Deployment:
         self._create(plan, self.report.debug if starts else self.report.info)
         if not starts:
             return
+        before_start()
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
         self._run([self._removal_job(each.name) for each in plan if "remove" in each.steps])

@@ -1,0 +1,176 @@
+"""`compose up --adopt`: stops the containers that Docker Compose runs for a project, so that the stack can take over.
+
+The containers are never removed. They are reached through each host's Docker socket, as with `node docker`, so only
+owners of the environment and administrators can adopt a project.
+"""
+
+import base64
+import json
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlencode
+
+from node.cli.compose.deployment import Deployment
+from node.cli.errors import CliError
+from node.cli.names import UNREACHABLE_STATES
+from node.cli.output import clean
+from node.cli.session import ApiSession
+from node.compose.pinning import host_of
+from node.compose.plan import PlanEntry
+from node.model import ServiceConfig
+from node.state.resources.volumes import local_volumes, mounts_with_targets
+from node.state.rules.affinity import is_global
+from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.units import launches_of
+
+Json = dict[str, Any]
+
+LABEL_PREFIX = "com.docker.compose."
+DOCKER_TIMEOUT = 30.0
+"""Seconds to wait for Docker's response. A stop has no limit here, because Docker applies the container's own."""
+_LIST = "/containers/json?" + urlencode({"all": 1, "filters": json.dumps({"label": [f"{LABEL_PREFIX}oneoff=False"]})})
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeContainer:
+    """A container that Docker Compose has created."""
+
+    host: Json
+    """The API's row of the container's host."""
+    row: Json
+    """The container's entry in Docker's list."""
+    successor: ServiceConfig
+    """The service of the stack that replaces the container."""
+
+    @property
+    def title(self) -> str:
+        return clean(f"{self.row['Names'][0].lstrip('/')} on {self.host['name']}")
+
+
+def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool) -> list[ComposeContainer]:
+    """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
+
+    Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or, unless
+    `abandons_data`, if a service would start without data that its container has.
+    """
+    project, session = deployment.project, deployment.stack.session
+    if outdated := [each.name for each in plan if each.warning]:
+        try_ = "add --upgrade, or remove the services first with `node compose rm`"
+        raise CliError(f"the stack has {', '.join(outdated)} with other settings than the files", try_=try_)
+    configs = {each.name: each.wanted.config for each in plan if each.wanted}
+    found = [
+        ComposeContainer(host, row, config)
+        for host in session.list("host", removed_null="")
+        if host.get("agentState") not in UNREACHABLE_STATES
+        if any(host_of(each) in ("", host["name"].lower()) for each in configs.values())
+        for row in json.loads(_ask_docker(session, host, "GET", _LIST))
+        if _comparable(row["Labels"].get(f"{LABEL_PREFIX}project", "")) == _comparable(project.name)
+        if (config := configs.get(project.names.get(row["Labels"].get(f"{LABEL_PREFIX}service"), "")))
+    ]
+    if not found:
+        try_ = "name the project with -p; after `docker compose down`, `up` finds the volumes without --adopt"
+        raise CliError(f"no host has containers of the Docker Compose project {project.name}", try_=try_)
+    places = {f"{each.row['Labels'][f'{LABEL_PREFIX}project']} on {each.host['name']}" for each in found}
+    if len(places) > 1:
+        raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
+    for each in () if abandons_data else found:
+        for path, advice in _data_left_behind(each):
+            what = f"service {each.successor.name} would start without the data of {each.title} in {path}"
+            raise CliError(clean(what), try_=clean(f"{advice}; --abandon-data goes on without it"))
+    return found
+
+
+def _comparable(project_name: str) -> str:
+    """Return a name without its punctuation, which Docker Compose and Corral normalize differently."""
+    return re.sub("[^a-z0-9]", "", project_name.lower())
+
+
+def _data_left_behind(container: ComposeContainer) -> Iterator[tuple[str, str]]:
+    """Yield the path of each writable mount whose data the container's successor would not get, with advice."""
+    config, host = container.successor, container.host["name"]
+    mounts = (text for launch in launches_of(config.launch, config.sidekicks) for text in launch.data_volumes)
+    ours = {(source, target) for source, target, _ in mounts_with_targets(mounts)}
+    for mount in (each for each in container.row.get("Mounts") or () if each["RW"]):
+        path = mount["Destination"]
+        if mount["Type"] == "volume" and (mount["Name"], path) not in ours:
+            is_anonymous = ANONYMOUS_VOLUME.match(mount["Name"])
+            declare = f"declare its volume with `name: {mount['Name']}`"
+            yield path, "copy that data into a named volume first" if is_anonymous else declare
+        elif mount["Type"] == "bind" and any(path == target for _, target in ours):
+            is_same_folder = (mount["Source"], path) in ours and host_of(config) == host.lower()
+            if not is_same_folder:
+                yield path, f"run this with --here in the project's folder on {host}"
+
+
+def take_over(deployment: Deployment, containers: Sequence[ComposeContainer]) -> None:
+    """Stop the result of `find_adoptable` for good. Call this when the stack's services exist, before they start."""
+    stack, report, session = deployment.stack, deployment.report, deployment.stack.session
+    _check_volume_homes(session, containers)
+    way_back = f"`node compose stop`, then `docker compose up -d --force-recreate` on {containers[0].host['name']}"
+    report.info(f"The containers of Docker Compose are kept. To go back: {way_back}")
+    for each in containers:
+        report.info(f"Stopping {each.title}")
+        path = f"/containers/{each.row['Id']}"
+        # With `restart: always`, Docker would start the container again after a reboot.
+        _ask_docker(session, each.host, "POST", f"{path}/update", {"RestartPolicy": {"Name": "no"}})
+        _ask_docker(session, each.host, "POST", f"{path}/stop", timeout=None)
+    # Containers of an earlier `up` have failed on the project's volumes or ports, and would retry only in a minute.
+    stack.refresh(with_containers=True)
+    for name in {each.successor.name for each in containers}:
+        for row in stack.require(name).get("instances") or ():
+            if row["state"] == "error":
+                session.client.delete(session.path("container", row["id"]))
+
+
+def _check_volume_homes(session: ApiSession, containers: Sequence[ComposeContainer]) -> None:
+    """Raise CliError unless the cluster will use the volumes on the project's host, and not others of their names."""
+    homes = {(row["name"], row["hostId"]) for row in session.list("volume", removed_null="") if not row.get("copy")}
+    for each in containers:
+        config, host = each.successor, each.host
+        mounted = {mount.get("Name") for mount in each.row.get("Mounts") or ()}
+        used = {name for launch in launches_of(config.launch, config.sidekicks) for name in local_volumes(launch)}
+        is_placed_there = host_of(config) == host["name"].lower() or is_global(config.launch.labels)
+        for name in sorted(used & mounted):
+            if (name, host["id"]) not in homes and (not is_placed_there or name in dict(homes)):
+                try_ = f"`node compose rm`, `node volume rm` any other {name}, and run this with --on {host['name']}"
+                raise CliError(f"the cluster would not use the volume {name} of {each.title}", try_=try_)
+
+
+def _ask_docker(
+    session: ApiSession,
+    host: Json,
+    method: str,
+    target: str,
+    body: Json | None = None,
+    *,
+    timeout: float | None = DOCKER_TIMEOUT,
+) -> bytes:
+    """Send one request to a host's Docker, and return the body of the response. Raises CliError if it fails."""
+    from node.cli.sockets import SocketEnded, connect_with
+    from node.http.parser import InvalidMessage, ResponseParser
+    from node.http.rendering import render_request
+
+    content = b"" if body is None else json.dumps(body).encode()
+    request = render_request(method, target, {"Host": "docker", "Content-Type": "application/json"}, content)
+    parser, head, response = ResponseParser(method), None, b""
+    access = session.client.post(f"{session.path('host', host['id'])}/?action=dockersocket")
+    try:
+        with closing(connect_with(session.target, access)) as socket:
+            socket.post(base64.b64encode(request).decode())
+            while head is None or not parser.is_complete:
+                try:
+                    parser.feed(base64.b64decode(socket.receive(timeout)))
+                except SocketEnded as ended:
+                    if ended.code != 1000:
+                        raise
+                    parser.feed(b"")
+                if head := head or parser.take_head():
+                    response += b"".join(iter(parser.take_body, b""))
+    except (SocketEnded, InvalidMessage, TimeoutError) as error:
+        raise CliError(f"Docker on {host['name']} does not answer", clean(str(error)), "see `node problems`") from None
+    if head.status >= 400:
+        raise CliError(f"Docker on {host['name']} refuses", clean(response.decode(errors="replace")))
+    return response

@@ -1,0 +1,103 @@
+"""Data that the cluster's state does not know yet is not left behind, with real Docker, Compose and PostgreSQL."""
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from scripts.demolib.cluster import Cluster, eventually
+from tests.labs import install_docker_compose, own_lab
+
+pytestmark = pytest.mark.tier(4)
+
+IMAGE = "postgres:17-alpine"
+COMPOSE_FILE = """
+services:
+  db:
+    image: postgres:17-alpine
+    restart: always
+    environment: {POSTGRES_HOST_AUTH_METHOD: trust, PGUSER: postgres}
+    volumes: [data:/var/lib/postgresql/data]
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, start_period: 2m}
+volumes: {data: {}}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with own_lab("existing", 2) as lab:
+        lab.load("postgres")
+        cluster = Cluster(lab)
+        cluster.start("h1")
+        cluster.join("h2", "h1", cluster.node("h1", "token", "create", "-q").strip())
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def docker_compose(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return install_docker_compose(tmp_path_factory.mktemp("compose"))
+
+
+def shell(cluster: Cluster, host: str, script: str, *, check: bool = True) -> "subprocess.CompletedProcess[str]":
+    return cluster.lab.exec(host, ["bash", "-o", "pipefail", "-ec", script], check=check, timeout=200)
+
+
+def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
+    cluster: Cluster, docker_compose: Path
+) -> None:
+    lab, theirs, ours = cluster.lab, f"cd /run/shop; {docker_compose}", "cd /run/shop; node compose"
+
+    def write_project() -> None:
+        lab.exec("h2", ["sh", "-c", "mkdir -p /run/shop; cat >/run/shop/compose.yaml"], input=COMPOSE_FILE)
+
+    def running() -> list[str]:
+        return shell(cluster, "h2", "docker ps --format '{{.Names}}'").stdout.split()
+
+    def sql(container: str, statement: str) -> str:
+        return lab.exec("h2", ["docker", "exec", container, "psql", "-Atc", statement]).stdout.strip()
+
+    write_project()
+    shell(cluster, "h2", f"{theirs} up -d --wait")
+    sql("shop-db-1", "CREATE TABLE rows AS SELECT 1 AS n")
+    refused = shell(cluster, "h2", f"{ours} up -d", check=False)
+    assert (refused.returncode, running(), cluster.docker_names("h1")) == (1, ["shop-db-1"], [])
+    assert all(word in refused.stderr for word in ("shop-db-1", "shop_data", "--adopt"))
+    shell(cluster, "h2", f"{ours} up -d --adopt --plan")
+    assert "add --upgrade" in shell(cluster, "h2", f"{ours} up -d --adopt --here", check=False).stderr
+    assert running() == ["shop-db-1"]
+
+    adopted = shell(cluster, "h2", f"{ours} up -d --adopt 2>&1").stdout
+    assert (running(), "docker compose up -d --force-recreate" in adopted) == (["r-shop_db_1"], True)
+    sql("r-shop_db_1", "INSERT INTO rows VALUES (2)")
+    lab.kill("h2")
+    lab.start("h2")
+    cluster.start("h2")
+    assert eventually(lambda: running() or None, "the database runs after a reboot") == ["r-shop_db_1"]
+
+    write_project()
+    shell(cluster, "h2", f"{ours} stop; {theirs} up -d --force-recreate --wait")
+    assert sql("shop-db-1", "SELECT sum(n) FROM rows") == "3"
+    refused = shell(cluster, "h2", f"{ours} up -d --wait-timeout 30", check=False)
+    assert (refused.returncode, running(), "shop-db-1" in refused.stderr) == (1, ["shop-db-1"], True)
+    shell(cluster, "h2", f"{ours} up -d --adopt --here --upgrade")
+    assert sql("r-shop_db_1", "SELECT sum(n) FROM rows") == "3"
+    cluster.node("h1", "stack", "rm", "shop", "--yes")
+
+
+def test_project_is_not_stopped_until_the_stack_would_get_its_data(cluster: Cluster, docker_compose: Path) -> None:
+    def run(file: str, command: str) -> "subprocess.CompletedProcess[str]":
+        cluster.lab.exec("h2", ["sh", "-c", "mkdir -p /run/my_shop; cat >/run/my_shop/compose.yaml"], input=file)
+        return shell(cluster, "h2", f"cd /run/my_shop; {command}", check=False)
+
+    adopt = "node compose up -d --adopt"
+    file = COMPOSE_FILE.replace("volumes: [", f"volumes: [{docker_compose.parent}/uploads:/uploads, ")
+    named = file.replace("data: {}", "data: {name: my_shop_data}")
+    assert "no host has containers" in run(file, adopt).stderr
+    run(file, f"{docker_compose} up -d --wait").check_returncode()
+    assert "`name: my_shop_data`" in run(file, f"{adopt} --here").stderr
+    assert "run this with --here" in run(named, adopt).stderr
+    shell(cluster, "h2", "docker exec my_shop-db-1 psql -c 'CREATE TABLE rows ()'")
+    run(named, f"{adopt} --here").check_returncode()
+    cluster.inside("h2", "my-shop_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "my-shop", "--yes")
