@@ -6,25 +6,33 @@ never becomes a second home. If the hosts' replies leave the home in doubt, the 
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import filterfalse
+from typing import NamedTuple
 
 from node import commands as c
 from node.api.calls.call import Call
 from node.http.server.errors import ApiError
-from node.model import Host, LaunchConfig, State
+from node.model import Host, LaunchConfig, ServiceConfig, Stack, State
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.holds import is_held_volume
 from node.state.resources.volumes import local_volumes
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.rules.single_writer import PER_HOST, VOLUMES_LABEL
+from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
 """Most hosts that an error names."""
 _PIN = "keep the service on one host, as with `node compose up --on HOST`"
 
-Unit = Sequence[LaunchConfig]
-"""The launch configs of a container and its sidekicks (sidecars), which share a host."""
+
+class _Unit(NamedTuple):
+    """A container with its sidekicks (sidecars), which share a host."""
+
+    environment_id: int
+    path: str
+    """The `stack/service` of the unit; `/` for a stand-alone container."""
+    launches: Sequence[LaunchConfig]
 
 
 async def record_existing_volumes(call: Call, command: c.AnyCommand) -> None:
@@ -34,35 +42,40 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand) -> None:
     """
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
-    wanted: dict[int, dict[str, Unit]] = {}
-    async for environment_id, unit in with_checkpoints(_units_in(call.state, command)):
-        if not is_global(unit[0].labels) and all(each.requested_host_id is None for each in unit):
-            for name in (name for each in unit for name in local_volumes(each) if not ANONYMOUS_VOLUME.match(name)):
-                wanted.setdefault(environment_id, {}).setdefault(name, unit)
+    wanted: dict[int, dict[str, _Unit]] = {}
+    async for unit in with_checkpoints(_units_in(call.state, command)):
+        if not is_global(unit.launches[0].labels) and all(each.requested_host_id is None for each in unit.launches):
+            names = (name for each in unit.launches for name in local_volumes(each))
+            for name in filterfalse(ANONYMOUS_VOLUME.match, names):
+                wanted.setdefault(unit.environment_id, {}).setdefault(name, unit)
     for environment_id, units in wanted.items():
         for name, host_ids in (await _find_homes(call, environment_id, units)).items():
             await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=host_ids))
 
 
-def _units_in(state: State, command: c.AnyCommand) -> Iterator[tuple[int, Unit]]:
-    """Yield each unit that a command creates or upgrades, after the id of its environment."""
+def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
+    return _Unit(stack.environment_id, f"{stack.name}/{name}", launches_of(config.launch, config.sidekicks))
+
+
+def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
+    """Yield each unit that a command creates or upgrades."""
     match command:
         case c.CreateContainer():
-            yield command.environment_id, (command.launch,)
+            yield _Unit(command.environment_id, "/", (command.launch,))
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
-            yield stack.environment_id, launches_of(command.launch, command.sidekicks)
+            yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            yield service.environment_id, launches_of(command.launch, command.sidekicks)
+            yield _unit_of(state.stacks[service.stack_id], service.name, command)
         case c.CreateStack():
-            yield from ((command.environment_id, launches_of(each.launch, each.sidekicks)) for each in command.services)
+            yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):
-            yield from ((stack.environment_id, launches_of(each.launch, each.sidekicks)) for each in command.services)
+            yield from (_unit_of(stack, each.name, each) for each in command.services)
             yield from (found for each in command.changes for found in _units_in(state, each))
         case c.Batch():
             yield from (found for each in command.commands for found in _units_in(state, each))
 
 
-async def _find_homes(call: Call, environment_id: int, units: Mapping[str, Unit]) -> dict[str, tuple[int, ...]]:
+async def _find_homes(call: Call, environment_id: int, units: Mapping[str, _Unit]) -> dict[str, tuple[int, ...]]:
     """Return the host ids to record for each existing volume without a home. `units` has a user of each volume."""
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     names = set(units)
@@ -85,10 +98,10 @@ async def _find_homes(call: Call, environment_id: int, units: Mapping[str, Unit]
     return homes
 
 
-def _pick_homes(name: str, unit: Unit, found: Sequence[Host]) -> tuple[int, ...]:
+def _pick_homes(name: str, unit: _Unit, found: Sequence[Host]) -> tuple[int, ...]:
     """Return the ids of the hosts in `found` whose copies of the volume `name` a unit is to use, or raise ApiError."""
     homes = _allowed(unit, found)
-    if len(homes) == 1 or (homes and any(each.labels.get(VOLUMES_LABEL) == PER_HOST for each in unit)):
+    if len(homes) == 1 or (homes and has_data_per_host(unit.launches, unit.path)):
         return tuple(host.id for host in homes)
     if homes:
         advice = f"remove the wrong copies with `docker volume rm {name}`, or {_PIN}"
@@ -97,8 +110,8 @@ def _pick_homes(name: str, unit: Unit, found: Sequence[Host]) -> tuple[int, ...]
     raise ApiError("Conflict", f"the volume {name} exists on {_names(found)}, which the host rules exclude: {advice}")
 
 
-def _allowed(unit: Unit, hosts: Sequence[Host]) -> list[Host]:
-    return [host for host in hosts if all(allows_host(each.labels, host.rule_labels) for each in unit)]
+def _allowed(unit: _Unit, hosts: Sequence[Host]) -> list[Host]:
+    return [host for host in hosts if all(allows_host(each.labels, host.rule_labels) for each in unit.launches)]
 
 
 def _names(hosts: Sequence[Host]) -> str:

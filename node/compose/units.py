@@ -128,7 +128,7 @@ class UnitResolver:
             primary.service["external"], links = read_external(primary.raw, primary.launch), []
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
         is_legacy = primary.value.source.is_legacy
-        service = build_leniently(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
+        service = build_leniently(unit, lambda: _service(self._stack, unit, {"has_vip": not is_legacy, **fields}))
         service = replace(service, keeps_domains=not declares_domains(primary.raw), links=tuple(links), routes=routes)
         return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
 
@@ -303,7 +303,7 @@ def _selects_only(entry: ServiceEntry) -> bool:
     return has_no_image(LaunchConfig(image_uuid=entry.launch["image_uuid"]))
 
 
-def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeService:
+def _service(stack: str, unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeService:
     primary, *others = unit
     strategy = UpgradeStrategy(**primary.strategy)
     with _locate_refusal(primary):
@@ -318,7 +318,7 @@ def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeSer
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
-    if warning := shared_volume_warning(config):
+    if warning := shared_volume_warning(config, stack):
         primary.value.warn(f"{primary.name}: {warning}")
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.launch}
     return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.sets_restart)

@@ -223,7 +223,7 @@ def create(
     body |= {"assignServiceIpAddress": True} if vip else {}
     body |= selector_fields(selector_link, selector_container)
     made = create_in_stack(session, "service", stack, body, may_create=create_stack)
-    _warn_of_shared_volume(session, body)
+    _warn_of_shared_volume(session, stack, body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
         made = session.act("service", made["id"], "activate")
@@ -232,7 +232,7 @@ def create(
     announce_domains(session, made)
 
 
-def _warn_of_shared_volume(session: ApiSession, body: Json) -> None:
+def _warn_of_shared_volume(session: ApiSession, stack: str, body: Json) -> None:
     if body["scale"] <= 1 or not (mounts := body["launchConfig"].get("dataVolumes")):
         return
     # Imported late: most commands need neither, and start faster without them.
@@ -240,7 +240,7 @@ def _warn_of_shared_volume(session: ApiSession, body: Json) -> None:
     from node.state.rules.single_writer import shared_volume_warning
 
     launch = LaunchConfig(image_uuid="", data_volumes=tuple(mounts), labels=body["launchConfig"].get("labels", {}))
-    if warning := shared_volume_warning(ServiceConfig(name=body["name"], scale=body["scale"], launch=launch)):
+    if warning := shared_volume_warning(ServiceConfig(name=body["name"], scale=body["scale"], launch=launch), stack):
         session.note(clean(f"warning: {warning}"))
 
 

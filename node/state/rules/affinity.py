@@ -3,7 +3,7 @@
 Soft rules, which only state a preference, are ignored here. Matching is case-insensitive, as in Rancher.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from node.model.hosts import NAME_LABEL
 
@@ -45,3 +45,17 @@ def pinned_to(host: str, labels: Mapping[str, str]) -> dict[str, str]:
 
 def _pairs(labels: Mapping[str, str], key: str) -> set[str]:
     return {pair.strip().lower() for pair in labels.get(key, "").split(",") if pair.strip()}
+
+
+def split_rule(value: str, own: str) -> tuple[str, ...]:
+    """Return a rule's entries in lower case. `own` is the `stack/service` for `${stack_name}` and `${service_name}`."""
+    stack, _, service = own.partition("/")
+    value = value.lower().replace("${stack_name}", stack).replace("${service_name}", service)
+    return tuple(dict.fromkeys(_entries(value)))
+
+
+def _entries(value: str) -> Iterator[str]:
+    for entry in value.split(","):
+        name, equals, right = entry.partition("=")
+        if entry.strip():
+            yield f"{name.strip()}={right.strip()}" if equals else name.strip()

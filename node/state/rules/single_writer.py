@@ -4,13 +4,14 @@ Two database servers on one data directory both report success, and overwrite ea
 not help, because each server is process 1 of its own container.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from node.model import RefusedError, Service, ServiceConfig
+from node.model import LaunchConfig, RefusedError, Service, ServiceConfig
+from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL
 from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
-from node.state.rules.affinity import is_global
+from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
 from node.state.units import launches_of
 
 VOLUMES_LABEL = "corral.volumes"
@@ -25,17 +26,36 @@ _ADVICE = (
 )
 
 
-def contested_volume(service: ServiceConfig, shared: Collection[str] = ()) -> str | None:
+def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
+    """Return whether each container of a service gets a host of its own, with its own copy of the volumes.
+
+    A service says so with the label `corral.volumes=per-host`. For a service that writes data and lacks that label, a
+    hard anti-affinity rule against its own containers means the same. `launches` are the configs of the service and
+    its sidekicks, and `path` is its `stack/service`.
+    """
+    if declared := {each.labels.get(VOLUMES_LABEL) for each in launches} & {PER_HOST, SHARED}:
+        return PER_HOST in declared
+    rules = [rule for each in launches if (rule := each.labels.get(f"{RULE_PREFIX}container_label_ne"))]
+    if not rules or not any(writes for each in launches for writes in sources_of(each).values()):
+        return False
+    path = path.lower()
+    own = {f"{name}={value}".lower() for each in launches for name, value in each.labels.items()}
+    own |= {f"{STACK_LABEL}={path.partition('/')[0]}", *(f"{label}={path}" for label in SERVICE_LABELS)}
+    return any(not own.isdisjoint(split_rule(rule, path)) for rule in rules)
+
+
+def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, stack: str) -> str | None:
     """Return a volume or folder to which several containers of `service` would write, or None if there is none.
 
     The result is also None if the service permits several writers with the label `corral.volumes=shared`. `shared`
-    lists the folders that have the same files on all hosts.
+    lists the folders that have the same files on all hosts. `stack` is the name of the service's stack.
     """
     launches = launches_of(service.launch, service.sidekicks)
     labels = {each.labels.get(VOLUMES_LABEL) for each in launches}
     if service.scale <= 1 or is_global(service.launch.labels) or SHARED in labels:
         return None
-    spreads = PER_HOST in labels and all(each.requested_host_id is None for each in launches)
+    is_pinned = any(each.requested_host_id is not None for each in launches)
+    spreads = not is_pinned and has_data_per_host(launches, f"{stack}/{service.name}")
     for launch in (each for each in launches if not may_lose_data(each)):
         per_host = {name for name in local_data(launch) if not is_within(name, shared)} if spreads else ()
         if name := next((name for name, writes in sources_of(launch).items() if writes and name not in per_host), None):
@@ -43,13 +63,15 @@ def contested_volume(service: ServiceConfig, shared: Collection[str] = ()) -> st
     return None
 
 
-def shared_volume_warning(service: ServiceConfig) -> str | None:
+def shared_volume_warning(service: ServiceConfig, stack: str) -> str | None:
     """Return the warning for a service that is created with several writers, or None if it has at most one."""
-    name = contested_volume(service)
+    name = contested_volume(service, stack=stack)
     return name and f"{service.scale} containers write to {name}, which corrupts a database: {_ADVICE}"
 
 
-def check_single_writer(service: Service, scale: int, shared: Collection[str], field: str = "scale") -> None:
+def check_single_writer(
+    service: Service, scale: int, shared: Collection[str], field: str = "scale", *, stack: str
+) -> None:
     """Raise RefusedError if scaling `service` to `scale` would make several containers write to one volume.
 
     During an upgrade, the previous launch config is checked too, because a rollback would restore it.
@@ -63,9 +85,10 @@ def check_single_writer(service: Service, scale: int, shared: Collection[str], f
     if max(service.scale, earlier_scale) > 1 or service.had_several_writers:
         return
     danger = f"{scale} containers of {service.name} would write to"
-    if name := contested_volume(replace(service, scale=scale), shared):
+    if name := contested_volume(replace(service, scale=scale), shared, stack=stack):
         raise RefusedError("InvalidOption", f"{danger} {name}, which corrupts a database: {_ADVICE}", field)
     if service.upgrade is not None and service.launch.labels.get(VOLUMES_LABEL) != SHARED:
         launch, sidekicks = service.upgrade.previous, service.upgrade.previous_sidekicks
-        if name := contested_volume(replace(service, scale=scale, launch=launch, sidekicks=sidekicks), shared):
+        previous = replace(service, scale=scale, launch=launch, sidekicks=sidekicks)
+        if name := contested_volume(previous, shared, stack=stack):
             raise RefusedError("Conflict", f"{danger} {name} after a rollback: finish the upgrade, then scale", field)

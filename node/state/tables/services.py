@@ -280,9 +280,10 @@ def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
     """Apply the single-writer rule to a change of scale, and remember if the service has had several writers."""
     if txn.feature_level < 5 or after.scale == before.scale:
         return after
-    shared = shared_folders(txn.settings)
-    check_single_writer(before, after.scale, shared)
-    return msgspec.structs.replace(after, had_several_writers=True) if contested_volume(before, shared) else after
+    shared, stack = shared_folders(txn.settings), txn.table(Stack)[before.stack_id].name
+    check_single_writer(before, after.scale, shared, stack=stack)
+    had_several = contested_volume(before, shared, stack=stack)
+    return msgspec.structs.replace(after, had_several_writers=True) if had_several else after
 
 
 def with_skipped_dependencies(row: Service, names: tuple[str, ...]) -> Service:

@@ -33,6 +33,7 @@ from node.model import (
     Service,
     ServiceConfig,
     Sidekick,
+    Stack,
     StackFiles,
     Superseded,
     ToServiceUpgrade,
@@ -303,7 +304,8 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     check_successor(row, successor)
     if txn.feature_level >= 5:
-        check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale")
+        stack = txn.table(Stack)[successor.stack_id].name
+        check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale", stack=stack)
     done = transition_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,

@@ -4,7 +4,7 @@ The labels are `io.rancher.scheduler.affinity:KIND`, with `_ne` (negated) and `_
 `host_label`, `container_label` or `container`. Each entry of a list must hold; case is ignored (docs/services.md).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import ClassVar, Literal, get_args
@@ -13,7 +13,7 @@ from node.model import Host, LaunchConfig, State
 from node.plan.leader.placement.filters import Filter, shorten_name
 from node.state import Allocations
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
-from node.state.rules.affinity import ON_HOST, RULE_PREFIX, is_global
+from node.state.rules.affinity import ON_HOST, RULE_PREFIX, is_global, split_rule
 
 Kind = Literal["host_label", "container_label", "container"]
 
@@ -108,7 +108,7 @@ def affinity_rules(
     rules = [(label, value) for label, value in labels.items() if label.startswith(RULE_PREFIX) and value.strip()]
     own = path_of(state, service_id) if rules and service_id is not None else "/"
     for label, value in rules:
-        if (rule := _read_rule(label.removeprefix(RULE_PREFIX), _split(value, own), state)) is not None:
+        if (rule := _read_rule(label.removeprefix(RULE_PREFIX), split_rule(value, own), state)) is not None:
             (soft if "_soft" in label else hard).append(rule)
     return tuple(hard), tuple(soft)
 
@@ -128,17 +128,3 @@ def _read_rule(kind: str, texts: tuple[str, ...], state: State) -> Filter | None
         return (HostName if all(each.startswith(ON_HOST) for each in texts) else HostLabels)(texts, are_wanted)
     found = next((each for each in get_args(Kind) if each == kind), None)
     return None if found is None else ContainerAffinity(found, texts, are_wanted, state)
-
-
-def _split(value: str, own: str) -> tuple[str, ...]:
-    """Split a list of rules; `${stack_name}` and `${service_name}` stand for the service's own."""
-    stack, _, service = own.partition("/")
-    value = value.lower().replace("${stack_name}", stack).replace("${service_name}", service)
-    return tuple(dict.fromkeys(_entries(value)))
-
-
-def _entries(value: str) -> Iterator[str]:
-    for entry in value.split(","):
-        name, equals, right = entry.partition("=")
-        if entry.strip():
-            yield f"{name.strip()}={right.strip()}" if equals else name.strip()

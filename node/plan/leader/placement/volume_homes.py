@@ -18,6 +18,7 @@ from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filter
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
 from node.state.resources.holds import is_held_volume
+from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
     SHARED_SETTING,
@@ -31,7 +32,7 @@ from node.state.resources.volumes import (
     sources_of,
 )
 from node.state.rules.affinity import is_global
-from node.state.rules.single_writer import PER_HOST, VOLUMES_LABEL
+from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -128,7 +129,7 @@ class VolumeHomes:
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
             return ()
-        spreads = any(each.labels.get(VOLUMES_LABEL) == PER_HOST for each in launches)
+        spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
             linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
@@ -163,6 +164,9 @@ class VolumeHomes:
                 found += gpu_filters([launch])
                 found += [] if launch.requested_host_id is None else [RequestedHost(launch.requested_host_id)]
         return tuple(dict.fromkeys(found))
+
+    def _spreads(self, launches: Sequence[LaunchConfig], service_id: int | None) -> bool:
+        return has_data_per_host(launches, "/" if service_id is None else path_of(self._state, service_id))
 
     def _mounted(self, launches: Sequence[LaunchConfig]) -> Iterator[tuple[str, bool]]:
         """Yield the local volumes and folders of a unit, and whether they hold data; a global service has its own."""

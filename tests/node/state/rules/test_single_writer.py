@@ -16,6 +16,7 @@ from tests.node.plan.leader.services.test_recovery import settled
 DATA = ("db:/data",)
 NFS = {"db": VolumeOptions(options={"type": "nfs"})}
 PER_HOST = {VOLUMES_LABEL: "per-host"}
+AVOIDS = "io.rancher.scheduler.affinity:container_label_ne"
 WRITERS: list[dict[str, Any]] = [
     {"launch": launch(data_volumes=DATA)},
     {"launch": launch(data_volumes=("/srv/db:/data",))},
@@ -23,6 +24,9 @@ WRITERS: list[dict[str, Any]] = [
     {"launch": launch(data_volumes=DATA, volume_options=NFS, labels=PER_HOST)},
     {"launch": launch(data_volumes=DATA, requested_host_id=1, labels=PER_HOST)},
     {"launch": launch(data_volumes=DATA, labels={VOLUMES_LABEL: "a typo"})},
+    {"launch": launch(data_volumes=DATA, labels={AVOIDS: "io.rancher.stack_service.name=other/db"})},
+    {"launch": launch(data_volumes=DATA, labels={"app": "db", AVOIDS.replace("_ne", "_soft_ne"): "app=db"})},
+    {"launch": launch(data_volumes=DATA, volume_options=NFS, labels={"app": "db", AVOIDS: "app=db"})},
     {"sidekicks": (Sidekick(name="store", launch=launch(data_volumes=DATA)),)},
 ]
 
@@ -63,12 +67,12 @@ def test_second_writer_is_refused(fields: dict[str, Any], scales: tuple[int, ...
 )
 def test_service_without_a_contested_volume_is_scaled_and_not_warned(fields: dict[str, Any]) -> None:
     service = scaled(database(launch=launch(**fields)), 2).services[1]
-    assert (service.scale, shared_volume_warning(service)) == (2, None)
+    assert (service.scale, shared_volume_warning(service, "shop")) == (2, None)
 
 
 def test_service_that_was_created_with_several_writers_is_warned_and_may_return_to_that_scale() -> None:
     state = database(scale=2, **WRITERS[0])
-    assert "2 containers write to db" in str(shared_volume_warning(state.services[1]))
+    assert "2 containers write to db" in str(shared_volume_warning(state.services[1], "shop"))
     assert scaled(state, 0, 1, 3).services[1].scale == 3
 
 
@@ -93,6 +97,27 @@ def test_data_per_host_never_gets_two_containers_on_one_host() -> None:
     state = settled(database(scale=4, launch=launch(data_volumes=DATA, labels={VOLUMES_LABEL: "per-host"})))
     assert sorted(row.host_id or 0 for row in live(state)) == [1, 2, 3]
     assert "with another container that writes to db" in str(state.services[1].message)
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "io.rancher.stack_service.name=${stack_name}/${service_name}",
+        "io.rancher.stack_service.name=Shop/db",
+        "io.rancher.stack.name=shop",
+        "tier=web, app=db",
+    ],
+)
+def test_hard_rule_against_its_own_containers_means_data_per_host(rule: str) -> None:
+    state = settled(scaled(database(launch=launch(data_volumes=DATA, labels={"app": "db", AVOIDS: rule})), 3))
+    assert sorted(row.host_id or 0 for row in live(state)) == [1, 2, 3]
+    assert shared_volume_warning(state.services[1], "shop") is None
+
+
+@pytest.mark.parametrize(("mount", "labels"), [("db:/data:ro", {}), ("db:/data", {VOLUMES_LABEL: "shared"})])
+def test_rule_gives_no_empty_volume_to_a_service_that_reads_or_shares_data(mount: str, labels: dict[str, str]) -> None:
+    config = launch(data_volumes=(mount,), labels={"app": "db", AVOIDS: "app=db", **labels})
+    assert len(live(settled(database(scale=3, launch=config)))) == 1
 
 
 def test_rule_waits_until_all_hosts_know_it() -> None:
