@@ -84,6 +84,7 @@ class Scheduler:
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         filters += self.volumes(environment_id).without_old_copies(launches)
         soft += self.volumes(environment_id).preferences(launches)
+        soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
 
     def search_for(self, service: Service) -> "PlacementSearch":

@@ -165,6 +165,17 @@ class VolumeHomes:
                 found += [] if launch.requested_host_id is None else [RequestedHost(launch.requested_host_id)]
         return tuple(dict.fromkeys(found))
 
+    def stack_preference(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
+        """Return a soft filter that steers a service's new volumes to the home of another volume of its stack.
+
+        A stack with data on two hosts fails with either of them. Data per host neither follows nor attracts volumes.
+        """
+        names = self._names(launches)
+        if service_id is None or not names or any(map(self._homes, names)) or self._spreads(launches, service_id):
+            return ()
+        others = self._stack_volumes.get(self._state.services[service_id].stack_id, ())[:MAX_LINKED]
+        return tuple(islice((_volume_filter(name, homes) for name in others if (homes := self._homes(name))), 1))
+
     def _spreads(self, launches: Sequence[LaunchConfig], service_id: int | None) -> bool:
         return has_data_per_host(launches, "/" if service_id is None else path_of(self._state, service_id))
 
@@ -249,6 +260,16 @@ class VolumeHomes:
         everywhere = ((left, host.id) for host in self._hosts for left in host.anonymous_volumes)
         for left, host_id in sorted(everywhere, key=lambda each: (-each[0].left_at, each[0].number)):
             found.setdefault(left.service_id, []).append((left, host_id))
+        return found
+
+    @cached_property
+    def _stack_volumes(self) -> dict[int, list[str]]:
+        """Stack id → one volume or written folder of each of its services, except those with data per host."""
+        found: dict[int, list[str]] = {}
+        for service in {each.id: each for users in self._users.values() for each in users}.values():
+            if not self._spreads(launches := _launches(service), service.id):
+                written = (name for name, writes in self._mounted(launches) if writes)
+                found.setdefault(service.stack_id, []).extend(islice(written, 1))
         return found
 
     @cached_property

@@ -12,7 +12,7 @@ from node.state.resources.slot_volumes import MAX_ANONYMOUS
 from node.state.resources.volumes import MOVE_LABEL, SHARED_SETTING, START_FIRST_LABEL, HostData, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.single_writer import VOLUMES_LABEL
-from tests.fakes.states import done, launch, with_service
+from tests.fakes.states import done, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import live, planned, settled, shop
 from tests.node.plan.leader.services.test_moving import without_h1
 
@@ -140,7 +140,8 @@ def test_folder_on_a_removable_disk_is_data() -> None:
 
 
 def test_neither_a_folder_beside_another_nor_that_of_a_global_service_draws_containers() -> None:
-    state = with_service(shop(scale=1, launch=PG), "beside", launch=mounting("/srv/pg2:/data"))
+    state = with_stack(shop(scale=1, launch=PG), "other")  # The data of one stack prefers one host.
+    state = with_service(state, "beside", stack_id=2, launch=mounting("/srv/pg2:/data"))
     state = after(with_service(state, "agent", launch=mounting("/srv:/srv", labels={GLOBAL_LABEL: "true"})))
     assert hosts(state) == [1, 1, 2, 2, 3]
     state = after(with_service(state, "backup", launch=mounting("/srv/pg2/dumps:/dumps:ro")))
@@ -231,3 +232,26 @@ def test_service_that_waits_for_its_data_advises_what_is_safe_first() -> None:
     state = after(shop(scale=1, launch=replace(PG, requested_host_id=3)))
     state = after(done(state, c.RemoveService(id=1)), c.SetHostState(id=3, state="inactive"), replace(AGAIN, launch=PG))
     assert ": activate it or see Volumes" in (state.services[2].message or "")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ({}, {}, [1, 1]),
+        ({"app": "db"}, {"io.rancher.scheduler.affinity:container_label_soft_ne": "app=db"}, [1, 2]),
+        ({}, {VOLUMES_LABEL: "per-host"}, [1, 2]),
+        ({VOLUMES_LABEL: "per-host"}, {}, [1, 2]),
+    ],
+)
+def test_new_volume_prefers_the_host_with_the_other_volumes_of_its_stack(
+    first: dict[str, str], second: dict[str, str], expected: list[int]
+) -> None:
+    state = shop(scale=1, launch=having("db", labels=first))
+    assert hosts(after(with_service(state, "files", scale=1, launch=having("files", labels=second)))) == expected
+
+
+def test_host_with_the_volumes_of_a_stack_is_not_required_and_attracts_nothing_else() -> None:
+    state, files = after(shop(scale=1, launch=DB)), having("files")
+    assert hosts(after(with_service(done(state, CLOSE), "files", scale=1, launch=files))) == [1, 2]
+    assert hosts(after(with_service(state, "plain", scale=1))) == [1, 2]
+    assert hosts(after(with_service(with_stack(state, "blog"), "files", stack_id=2, scale=1, launch=files))) == [1, 2]
