@@ -185,6 +185,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """
     anonymous_volumes: dict[str, str] = {}
     """Anonymous volumes that hold or may hold data: path in the container → name.  Known once it has started."""
+    has_unwritten_volumes: bool = False
+    """Whether the container has further anonymous volumes, which hold no data.  Known once it has started."""
     host_volume: str = ""
     """The name of a mounted volume that has options or a driver other than `local`, and so could expose the host.
 

@@ -91,6 +91,7 @@ def inspect_container(
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
         stop_timeout=found["Config"].get("StopTimeout"),
         anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
+        has_unwritten_volumes=bool(unwritten),
         host_volume=find_host_volume(client, found),
     )
     return container, unwritten

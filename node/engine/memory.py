@@ -486,7 +486,10 @@ class MemoryEngine:
     def _put(self, external_id: str, held: _MemoryContainer) -> None:
         if held.mounts and held.seen.status != "created":
             written = {path: name for path, name in held.mounts.items() if self.volumes[name]}
-            held = replace(held, seen=msgspec.structs.replace(held.seen, anonymous_volumes=written))
+            seen = msgspec.structs.replace(
+                held.seen, anonymous_volumes=written, has_unwritten_volumes=written != held.mounts
+            )
+            held = replace(held, seen=seen)
         self._held[external_id] = held
         self._wake()
 

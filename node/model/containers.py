@@ -69,6 +69,8 @@ class ContainerStatus(
     """The host's build of the image; reported only if the row has no build yet, or a different one."""
     anonymous_volumes: dict[str, str] = {}
     """Its anonymous volumes that hold data: path in the container → volume name."""
+    has_unwritten_volumes: Annotated[bool, Since(5)] = False
+    """Whether the container has an anonymous volume without data, to which it may still write when it stops."""
     host_volume: str = ""
     """The name of one of the container's volumes that may expose any folder of the host; empty if there is none.
 

@@ -101,3 +101,29 @@ def test_project_is_not_stopped_until_the_stack_would_get_its_data(cluster: Clus
     run(named, f"{adopt} --here").check_returncode()
     cluster.inside("h2", "my-shop_db_1", "psql", "-c", "TABLE rows")
     cluster.node("h1", "stack", "rm", "my-shop", "--yes")
+
+
+def test_drain_keeps_a_container_that_writes_its_first_data_when_it_stops(cluster: Cluster) -> None:
+    snapshot = "/var/lib/postgresql/data/snapshot"  # In the image's VOLUME.
+    scripts = {"saves": f"trap 'echo saved >{snapshot}; exit' INT TERM", "plain": "trap exit INT TERM"}
+    cluster.node("h1", "host", "deactivate", "h1")
+    cluster.node("h1", "stack", "create", "late")
+    for name, script in scripts.items():
+        cluster.node("h1", "service", "create", f"late/{name}", IMAGE, "--", "sh", "-c", f"{script}; sleep 9999 & wait")
+    redis = ("redis:alpine", "-v", "/data", "--", "redis-server", "--dir", "/data", "--save", "3600 1")
+    cluster.node("h1", "service", "create", "late/redis", *redis)
+    cluster.inside("h2", "late_redis_1", "redis-cli", "set", "key", "kept")
+    cluster.node("h1", "host", "activate", "h1")
+    cluster.node("h1", "host", "drain", "h2", check=False)
+
+    def has_settled() -> bool:
+        names = [set(cluster.docker_names(host)) for host in ("h1", "h2")]
+        return names == [{"r-late_plain_1"}, {"r-late_saves_1", "r-late_redis_1"}]
+
+    try:
+        eventually(has_settled, "only the container without data has moved", timeout=30)
+        assert cluster.inside("h2", "late_saves_1", "cat", snapshot).stdout == "saved\n"
+        assert cluster.inside("h2", "late_redis_1", "redis-cli", "get", "key").stdout == "kept\n"
+    finally:
+        cluster.node("h1", "host", "activate", "h2")
+        cluster.node("h1", "stack", "rm", "late", "--yes")

@@ -203,6 +203,13 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "a move does not wait for what the stop writes",
+        "node.plan.host.agent",
+        "        has_unwritten_volumes=there.has_unwritten_volumes,\n",
+        "",
+        SERVICES,
+    ),
+    Bug(
         "data in an anonymous volume ties no container",
         "node.plan.leader.placement.staying",
         "    return next(iter(row.anonymous_volumes), None)",

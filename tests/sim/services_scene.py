@@ -21,7 +21,7 @@ from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done
 from tests.sim.cluster import run_seeded
-from tests.sim.services_world import AWAY, HOSTS, IMAGES, MEMORY, START_MS, TROUBLES, Machine, World
+from tests.sim.services_world import AWAY, HOSTS, IMAGES, MEMORY, START_MS, TROUBLES, WRITTEN_AT_STOP, Machine, World
 from tests.sim.state_placement import APART
 from tests.sim.state_secrets import MOUNT, type_value
 
@@ -490,8 +490,13 @@ class ServicesStory:
         self._require_image(image)
 
     async def _drain_server(self) -> None:
-        """A container that starts again on failure leaves a drained host."""
-        other = self._create_other(labels={START_ONCE: "true"}, restart_policy="on-failure")
+        """A container that starts again on failure leaves a drained host, unless it writes data when it stops."""
+        await self._drain_server_with(())
+        await self._rest()
+        await self._drain_server_with((self.rng.choice(["/unused", WRITTEN_AT_STOP]),))
+
+    async def _drain_server_with(self, volumes: tuple[str, ...]) -> None:
+        other = self._create_other(labels={START_ONCE: "true"}, restart_policy="on-failure", data_volumes=volumes)
         self._begin(self.scale, self.scale + 3, may_storm=False)
         self._ask(c.UpdateService(id=other, scale=1))
         await self._until(lambda: (other, 1) in self._serving(), "the server does not start")
@@ -499,6 +504,10 @@ class ServicesStory:
         machine = self.world.machines[(row.host_id or 0) - 1]
         self._ask(c.DrainHost(id=machine.id))
         await self._until(lambda: (other, 1) in self._serving(machine), "the server stays on a drained host", 60)
+        await self._wait(20)
+        stays = [each.id for each in self.world.rows() if each.service_id == other] == [row.id]
+        self._require(stays == (WRITTEN_AT_STOP in volumes), "a move misjudges what the stop has written")
+        self._require((other, 1) in self._serving(), "the server is down after a drain")
         self._ask(c.SetHostState(id=machine.id, state="active"))
         self._ask(c.RemoveService(id=other))
 

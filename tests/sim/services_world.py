@@ -59,6 +59,8 @@ AWAY = frozenset({"cut off", "without power"})
 """Troubles for which gossip holds a host dead."""
 TROUBLES = (*sorted(AWAY), "hanging", "pulling slowly", "short of its ports", "full", "blind")
 """What can be wrong with a host.  A blind one gets no answer from the containers that it checks."""
+WRITTEN_AT_STOP = "/snapshots"
+"""A container with an anonymous volume at this path writes to it when it is stopped."""
 
 
 class TroubledEngine(MemoryEngine):
@@ -80,6 +82,11 @@ class TroubledEngine(MemoryEngine):
         if launch.image == self.lost_image and launch.network_launch_config is None:
             raise EngineError("failed", "its files are damaged")
         await super().start(external_id)
+
+    async def stop(self, external_id: str, timeout: float) -> None:
+        if external_id in self._held:
+            self.touch(external_id, f"{WRITTEN_AT_STOP}/snapshot")
+        await super().stop(external_id, timeout)
 
     def mounts_of(self, external_id: str) -> Mapping[str, str]:
         return self._find(external_id).mounts

@@ -39,7 +39,8 @@ def drain_values(
     found, replacing, jobs = [], _replacements(units.values(), of_service), AwaitedJobs(state)
     for unit in units.values():
         first = next((row for row in unit if not row.sidekick), unit[0])
-        if any(map(_is_active, unit)):
+        # A container that is stopped for its move starts again if the stop has written data.
+        if any(map(_is_active, unit)) or (first.desired == "stopped" and _is_wanted(replacing.get(first.id))):
             progress, why = (
                 _progress_after_deadline(unit) if drain.is_over else _move_progress(state, jobs, first, unit, replacing)
             )
@@ -71,6 +72,10 @@ def _replacements(units: Iterable[Sequence[Container]], of_service: ContainersBy
     services = {unit[0].service_id for unit in units} - {None}
     rows = (row for service_id in services for row in of_service.get(service_id or 0, ()))
     return {row.replaces: row for row in rows if row.replaces and row.removed is None and row.host_id is not None}
+
+
+def _is_wanted(row: Container | None) -> bool:
+    return row is not None and row.desired == "running"
 
 
 def _is_active(row: Container) -> bool:

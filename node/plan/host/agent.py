@@ -747,6 +747,7 @@ def observe(
         secrets_version=there.secrets_version,
         step_failed=attempt.error is not None,
         anonymous_volumes=limit_anonymous_volumes(there.anonymous_volumes),
+        has_unwritten_volumes=there.has_unwritten_volumes,
         host_volume=there.host_volume,
     )
 

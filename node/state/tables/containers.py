@@ -522,13 +522,25 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     if names := local_data(row.launch):
         txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names, exists))
     service = txn.table(Service).get(row.service_id or 0)
-    if row.anonymous_volumes and service is not None and service.state != "removing":
+    if row.anonymous_volumes and service is not None and service.state != "removing" and not _is_discarded(txn, row):
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
         txn.put(
             record_left_volumes(
                 txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists
             )
         )
+
+
+def _is_discarded(txn: Txn, row: Container) -> bool:
+    """Whether `row` was to replace a container on another host, which has stayed because it has the slot's data."""
+    return (
+        txn.feature_level >= 5
+        and not is_global(row.launch.labels)
+        and any(
+            old.number == row.number and old.host_id != row.host_id and old.id < row.id and old.anonymous_volumes
+            for old in txn.allocations.by_service[row.service_id or 0].values()
+        )
+    )
 
 
 def _forget_other_copies(txn: Txn, row: Container) -> None:

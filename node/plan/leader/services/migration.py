@@ -1,12 +1,13 @@
 """Migrates containers to other hosts, for a drain or for rebalancing, by starting the replacement first.
 
 The old container is removed only once its replacement is ready, so a service never drops below its scale. If the move
-is canceled before that, the replacement is removed instead.
+is canceled before that, the replacement is removed instead. A container with an unwritten anonymous volume is stopped
+before it is removed, and stays if its shutdown has written data there.
 """
 
 from collections.abc import Iterable
 
-from node.commands import DelayMove, Placement
+from node.commands import DelayMove, Placement, SetContainerDesired
 from node.model import Container, Service
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import Unschedulable
@@ -14,7 +15,7 @@ from node.plan.leader.placement.staying import why_unit_pinned
 from node.plan.leader.services.recovery import BATCH_DIVISOR
 from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_reachable, removal
 from node.state.jobs import has_ended
-from node.state.resources.volumes import anonymous_data
+from node.state.resources.volumes import anonymous_data, may_lose_data
 from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
 
@@ -41,12 +42,8 @@ def migrate(
             del counting[old.id if is_over else new.id]
             moving |= {old.id} if is_over and _still_runs(plan, old) else set()
             continue
-        extra = _pick_redundant(plan, old, new)
         moving.add(old.id)
-        if extra is not None:
-            why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
-            plan.emit(removal(extra, f"{extra.title} {why}"))
-        del counting[old.id if extra is old else new.id]
+        del counting[_advance_move(plan, service, old, new).id]
     requeue: Requeue | None = None
     if service.state in STEADY_STATES:
         for row in counting.values():
@@ -57,6 +54,30 @@ def migrate(
         if waiting:
             requeue = yield from _begin(plan, service, waiting, max(1, service.scale // BATCH_DIVISOR) - len(moving))
     return list(counting.values()), requeue
+
+
+def _advance_move(plan: PlanBuilder, service: Service, old: Container, new: Container) -> Container:
+    """Plan the next step of the move from `old` to `new`, and return the container that does not count for now."""
+    unit = plan.allocations.unit_of(old)
+    may_write = any(part.seen.has_unwritten_volumes and not may_lose_data(part.launch) for part in unit)
+    has_data, is_steady = any(map(anonymous_data, unit)), service.state in STEADY_STATES
+    extra = _pick_redundant(plan, old, new)
+    if old.desired == "stopped" and is_steady and (may_write or has_data):
+        if not has_data and any(_still_runs(plan, part) for part in unit):
+            return old
+        extra = new if has_data or not has_settled(plan, new) else old
+        if extra is new:
+            plan.emit(SetContainerDesired(id=old.id, desired="running", why=f"the move of {old.title} is canceled"))
+    elif extra is old and may_write and is_reachable(plan, old):
+        if is_steady:
+            why = f"{old.title} moves to {_host_of(plan, new)}, unless it writes data when it stops"
+            plan.emit(SetContainerDesired(id=old.id, desired="stopped", why=why))
+            return old
+        extra = new  # An upgrade would take the stop for its own. The move begins again afterwards.
+    if extra is not None:
+        why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
+        plan.emit(removal(extra, f"{extra.title} {why}"))
+    return extra or new
 
 
 def _pick_redundant(plan: PlanBuilder, old: Container, new: Container) -> Container | None:

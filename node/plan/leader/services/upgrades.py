@@ -35,6 +35,8 @@ from node.plan.leader.services.steps import (
     set_status,
     why_unit_stays,
 )
+from node.state.resources.slot_volumes import inherits_volume
+from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
 from node.state.units import launches_of
@@ -101,6 +103,8 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
             plan.emit(removal(row, f"scale of {service.name} is {service.scale}"))
     slots = slots[: service.scale]
     yield
+    if service.state in ("upgrading", "canceling-upgrade") and _return_to_data(plan, slots):
+        return "next plan"
     match service.state:
         case "upgrading" if upgrade.roll_back_after_ms is not None:
             return (yield from _replace_with_deadline(plan, service, upgrade, slots))
@@ -112,6 +116,29 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
             return _finish(plan, service, upgrade, rows, slots)
         case _:
             return (yield from _maintain_scale(plan, service, upgrade, slots))
+
+
+def _return_to_data(plan: PlanBuilder, slots: Iterable[Slot]) -> bool:
+    """Undo replacements on another host whose predecessor has written its first data since; return True if any.
+
+    Some programs write only when they stop. The slot's next replacement is then placed beside that data.
+    """
+    mark = plan.mark
+    for slot in slots:
+        new, old = slot.wanted, slot.other
+        if new and old and new.host_id != old.host_id and _lacks_data_of(plan, new, old):
+            why = f"{old.title} has written data on its host"
+            plan.emit(removal(new, why))
+            plan.emit(SetContainerDesired(id=old.id, desired="running", why=why))
+    return plan.mark != mark
+
+
+def _lacks_data_of(plan: PlanBuilder, new: Container, old: Container) -> bool:
+    """Whether the unit `old` has anonymous data that the unit `new` should have inherited, and `new` has none."""
+    paths = {part.sidekick: anonymous_data(part) for part in plan.allocations.unit_of(old)}
+    unit = plan.allocations.unit_of(new)
+    inherits = any(inherits_volume(part.launch, path) for part in unit for path in paths.get(part.sidekick, ()))
+    return inherits and not any(map(anonymous_data, unit))
 
 
 def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Iterable[Container]) -> list[Slot]:
