@@ -64,6 +64,7 @@ class MonitoringParts:
             link.unconnected,
             membership.certificates,
             probes,
+            host.balancers.backends,
         )
         """Publishes the problems that only this host can see to the cluster state."""
         self.problems = ProblemList(consensus, now_ms, lambda: host.names.lost, self.reporter.view)

@@ -91,6 +91,14 @@ class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     """For `targets-refuse`, the port on which connections are refused."""
     since: int = 0
 
+    @property
+    def is_about_server_errors(self) -> bool:
+        """Whether the alarm says that the service `about` answers most requests with 5xx.
+
+        Such an alarm has no kind of its own: a cluster with hosts of release 0.4 would refuse the host's whole report.
+        """
+        return self.kind == "alarm" and self.about != 0
+
 
 class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One Docker host with its daemon, a member of exactly one environment."""

@@ -23,9 +23,10 @@ from node.capabilities.balancers.plan.runtime import (
     parse_description,
     parse_stats,
     plan_commands,
+    read_backends,
     read_status,
 )
-from node.capabilities.balancers.plan.status import BalancerStatus
+from node.capabilities.balancers.plan.status import BackendCounts, BalancerStatus
 from node.capabilities.balancers.plan.targets import TargetFinder
 from node.plan.host.spec import BALANCER_CONFIG
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine
@@ -141,6 +142,11 @@ class Haproxy:
         files = self.files
         status: BalancerStatus = await self.offload(read_status, await self.stats(), files.layout, files.targets)
         return status
+
+    async def backends(self) -> dict[str, BackendCounts]:
+        """Return the counters of the HTTP backends that lead to one service each, by name."""
+        found: dict[str, BackendCounts] = await self.offload(read_backends, await self.stats(), self.files.layout)
+        return found
 
     async def _reconcile(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
         files = self.files

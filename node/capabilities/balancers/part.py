@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus, combine_statuses
+from node.capabilities.balancers.plan.status import BackendCounts, BalancerStatus, TargetStatus, combine_statuses
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
@@ -97,6 +97,14 @@ class Balancers:
     async def targets(self) -> list[TargetStatus]:
         """Return the state and counters of each backend server of all load balancers on this host."""
         return [each for own in list(self._own.values()) for each in (await own.haproxy.status()).targets]
+
+    async def backends(self) -> dict[str, BackendCounts]:
+        """Return the counters of the HTTP backends of all load balancers on this host, by `CONTAINER_UUID/BACKEND`."""
+        return {
+            f"{uuid}/{name}": counts
+            for uuid, own in list(self._own.items())
+            for name, counts in (await own.haproxy.backends()).items()
+        }
 
     async def remove_all(self) -> None:
         """Stop managing load balancers and delete their files; called when this host leaves the cluster."""

@@ -6,7 +6,7 @@ only on change and under a rate limit, so that a flapping alarm cannot fill the 
 
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from math import inf
@@ -14,7 +14,8 @@ from math import inf
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.balancers.plan.status import TargetStatus
+from node.capabilities.balancers.plan.status import BackendCounts, TargetStatus
+from node.capabilities.monitoring.plan.error_rates import ErrorRates
 from node.capabilities.monitoring.plan.problems import undated_problems
 from node.capabilities.monitoring.plan.problems.cluster import EXPIRES_SOON_MS
 from node.capabilities.monitoring.plan.problems.problem import LocalView, key_of_text
@@ -106,9 +107,12 @@ class ProblemReporter:
     certificates: Callable[[], dict[str, Certificate | None]] = dict
     """Returns this host's certificates, by display name."""
     probes: TargetProbes | None = None
+    backends: Callable[[], Awaitable[Mapping[str, BackendCounts]]] | None = None
+    """Returns the counters of the backends of this host's load balancers."""
+    _error_rates: ErrorRates = field(default_factory=ErrorRates)
     _began: dict[tuple[object, ...], int] = field(default_factory=dict)
     _connections: Sequence[HostAlarm] | None = None
-    """Alarms about failing connections; None before the first poll."""
+    """Alarms about failing connections and requests; None before the first poll."""
     _onsets: dict[str, int] = field(default_factory=dict)
     _writes: deque[float] = field(default_factory=lambda: deque([-inf] * MAX_WRITES, MAX_WRITES))
 
@@ -160,12 +164,14 @@ class ProblemReporter:
 
     async def _find_failing_connections(self) -> list[HostAlarm]:
         refusing = await self.probes.refusing() if self.probes else ()
+        failing = self._error_rates.update(await self.backends()) if self.backends else ()
         members = self.consensus.members
         cut = {node for node in self.unconnected() if node in members and members[node].status == "alive"}
         hosts = [host for host in self.consensus.state.hosts.values() if host.node in cut and host.removed is None]
         return [
             *(HostAlarm(kind="unreachable", about=host.id) for host in hosts),
             *(HostAlarm(kind="targets-refuse", about=service, port=port) for service, port in refusing),
+            *(HostAlarm(kind="alarm", about=each, text=f"service 1s{each} answers mostly 5xx") for each in failing),
         ]
 
     def _should_report(self, host: Host, alarms: Sequence[HostAlarm]) -> bool:

@@ -12,7 +12,7 @@ import msgspec
 
 from node.capabilities.balancers.plan.config import CONNECT_TIMEOUT, server_arguments
 from node.capabilities.balancers.plan.layout import BalancerLayout
-from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, TargetStatus, sums_of
+from node.capabilities.balancers.plan.status import BackendCounts, BalancerStatus, TargetState, TargetStatus, sums_of
 from node.capabilities.balancers.plan.targets import BalancerTargets
 
 MAX_ERROR_CHARS = 300
@@ -124,6 +124,16 @@ def read_status(shown: StatsByProxy, layout: BalancerLayout | None, targets: Bal
                 rows.append(_target_status(stats, *known.get(name, (name, 0, 0))))
     ports = [shown.get(f"port_{each.port}", {}).get("FRONTEND", ProxyStats("")) for each in layout.listeners]
     return BalancerStatus(containers=1, targets=tuple(rows), **sums_of(ports))
+
+
+def read_backends(shown: StatsByProxy, layout: BalancerLayout | None) -> dict[str, BackendCounts]:
+    """Return the counters of each HTTP backend that leads to exactly one service, by the backend's name."""
+    found = {}
+    for backend in layout.backends if layout else ():
+        services, stats = {each.service_id for each in backend.sources}, shown.get(backend.name, {}).get("BACKEND")
+        if backend.is_http and stats is not None and len(services) == 1 and 0 not in services:
+            found[backend.name] = BackendCounts(service_id=min(services), **sums_of([stats]))
+    return found
 
 
 def _target_status(stats: ProxyStats, target: str, service_id: int, container_id: int) -> TargetStatus:

@@ -36,6 +36,12 @@ class TargetStatus(Counts, frozen=True, kw_only=True):
     """None for a target outside the cluster. For a draining target, both this and `service_id` are None."""
 
 
+class BackendCounts(Counts, frozen=True, kw_only=True):
+    """The counters of an HTTP backend that leads to one service. `errors` includes HAProxy's own 502, 503 and 504."""
+
+    service_id: int
+
+
 class BalancerStatus(Counts, frozen=True, kw_only=True):
     """Counters and targets, summed over one or more containers of a balancer."""
 

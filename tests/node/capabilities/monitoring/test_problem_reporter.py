@@ -8,7 +8,7 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from node.capabilities.balancers.plan.status import TargetStatus
+from node.capabilities.balancers.plan.status import BackendCounts, TargetStatus
 from node.capabilities.monitoring.problem_reporter import MAX_WRITES, WRITES_SPAN, ProblemReporter, TargetProbes
 from node.commands import NoteOnsets, ReportAlarms, ReportHost
 from node.model import HealthCheck, RefusedError
@@ -94,3 +94,41 @@ async def test_port_is_tried_when_it_is_new_after_errors_and_while_it_refuses() 
     assert (await probes.refusing(), len(tries)) == ([], 4)
     targets[0] = replace(targets[0], errors=1)
     assert await probes.refusing() == [(1, 80)]
+
+
+class Traffic:
+    """The counters of one backend, to which each poll adds the next (requests, errors); None is a reload."""
+
+    def __init__(self, polls: list[tuple[int, int] | None]) -> None:
+        self._polls = iter(polls)
+        self._requests = self._errors = 1000
+
+    async def backends(self) -> dict[str, BackendCounts]:
+        requests, errors = next(self._polls, (0, 0)) or (-self._requests, -self._errors)
+        self._requests, self._errors = self._requests + requests, self._errors + errors
+        return {"web": BackendCounts(service_id=7, requests=self._requests, errors=self._errors)}
+
+
+GOOD, BAD = [(50, 0)], [(50, 50)]
+
+
+@pytest.mark.parametrize(
+    ("polls", "is_failing", "writes"),
+    [
+        pytest.param(GOOD * 50 + BAD * 9, True, 1, id="within 45 s"),
+        pytest.param([*BAD * 3, None] * 50, True, 1, id="reloads"),
+        pytest.param(([(50, 30)] * 10 + [(50, 20)] * 10) * 9, True, 1, id="around one half"),
+        pytest.param(BAD * 99 + GOOD * 9, False, 2, id="recovery"),
+        pytest.param(BAD * 99 + [(0, 0)] * 9, False, 2, id="end of traffic"),
+        pytest.param([(1, 1)] * 99, False, 0, id="few requests"),
+        pytest.param(GOOD + [(900, 900)] * 2 + GOOD * 9, False, 0, id="burst"),
+        pytest.param([(50, 20)] * 99, False, 0, id="minority"),
+    ],
+)
+async def test_lasting_server_errors_are_written_once(
+    autojump_clock: MockClock, polls: list[tuple[int, int] | None], is_failing: bool, writes: int
+) -> None:
+    replica = ReportedTo()
+    await replica.run(5 * len(polls) + 1, backends=Traffic(polls).backends)
+    found = [each.about for each in replica.state.hosts[1].alarms if each.is_about_server_errors]
+    assert (found, len(replica.submitted)) == ([7] * is_failing, writes)

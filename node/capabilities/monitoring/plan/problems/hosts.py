@@ -87,7 +87,7 @@ def is_hidden(state: State, key: str) -> bool:
     if kind == "container" and (row := state.containers.get(number)) and row.removed is None:
         return any(host.id == row.host_id for host in away)
     if kind == "service":
-        return any((each.kind, each.about) == ("targets-refuse", number) for host in away for each in host.alarms)
+        return any(each.about == number and each.kind != "unreachable" for host in away for each in host.alarms)
     failed = (host for host in away if host.orchestrator is not None and host.orchestrator.phase == "problem")
     return kind == "orchestrator" and any(host.environment_id == number for host in failed)
 
@@ -148,7 +148,7 @@ def problems_of_alarms(state: State, view: LocalView) -> Iterator[Problem]:
     """
     for host, alarm in alarms_of_hosts(state, view):
         other = state.hosts.get(alarm.about)
-        if alarm.kind in ("alarm", "certificate"):
+        if alarm.kind in ("alarm", "certificate") and not alarm.is_about_server_errors:
             found = _problem(host, alarm.kind, "warning", f"{host.name}: {alarm.text}", "", alarm.since)
             key = f"{found.key}-{key_of_text(alarm.text)}"
             yield replace(found, key=key, environment_id=None, cause=f"host-{host.id}-fault")

@@ -20,6 +20,7 @@ Severity = Literal["critical", "warning"]
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
+    "server-errors",
     "container-failed", "no-spare-voter", "certificate", "backup", "machine", "quota", "receiver", "alarm",
 ]  # fmt: skip
 """The kinds of problems in display order: causes before their effects."""

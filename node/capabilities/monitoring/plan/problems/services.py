@@ -125,20 +125,33 @@ def problems_of_services(
     """
     for found in census.stand_alone:
         yield from (found, None)
-    refusing: dict[int, tuple[int, int]] = {}
-    for host, alarm in alarms_of_hosts(state, view):
-        row = state.services.get(alarm.about)
-        if alarm.kind == "targets-refuse" and row is not None and row.environment_id == host.environment_id:
-            refusing[row.id] = min((alarm.since, alarm.port), refusing.get(row.id, (alarm.since, alarm.port)))
+    refusing, errors_since = _traffic_alarms(state, view)
     for place, service in enumerate(state.services.values(), 1):
         if place % (ROWS_PER_STEP // 5) == 0:
             yield None
         if STATE_TRAITS[service.state].runs:
             tally = census.of_services.get(service.id) or ServiceTally()
             if problem := _problem_of(state, service, tally, outages, now):
-                yield problem
+                yield replace(problem, severity="critical") if service.id in errors_since else problem
             elif service.id in refusing:
                 yield _refused(state, service, *refusing[service.id])
+            elif service.id in errors_since:
+                yield _server_errors(state, service, errors_since[service.id])
+
+
+def _traffic_alarms(state: State, view: LocalView) -> tuple[dict[int, tuple[int, int]], dict[int, int]]:
+    """Return two maps by service id: (start time, port) of refused connections, and the start time of server errors."""
+    refusing: dict[int, tuple[int, int]] = {}
+    errors_since: dict[int, int] = {}
+    for host, alarm in alarms_of_hosts(state, view):
+        row = state.services.get(alarm.about)
+        if row is None or row.environment_id != host.environment_id:
+            continue
+        if alarm.is_about_server_errors:
+            errors_since[row.id] = min(alarm.since, errors_since.get(row.id, alarm.since))
+        elif alarm.kind == "targets-refuse":
+            refusing[row.id] = min((alarm.since, alarm.port), refusing.get(row.id, (alarm.since, alarm.port)))
+    return refusing, errors_since
 
 
 def _problem(
@@ -162,6 +175,13 @@ def _refused(state: State, service: Service, since: int, port: int) -> Problem:
     what = f"refuses connections to port {port}, where a load balancer sends them"
     advice = f"see on which port it listens, and not only at 127.0.0.1: `node logs {_name_of(state, service)}`"
     return _problem(state, service, "targets-refuse", "critical", what, advice, since=since)
+
+
+def _server_errors(state: State, service: Service, since: int) -> Problem:
+    name = _name_of(state, service)
+    advice = f"see `node logs {name}`" + (f", or `node service rollback {name}`" if service.state == "upgraded" else "")
+    what = "answers most requests with a server error (5xx)"
+    return _problem(state, service, "server-errors", "critical", what, advice, since=since)
 
 
 def _problem_of(

@@ -117,6 +117,13 @@ def test_alarms_of_several_hosts_are_one_problem_and_end_with_a_host() -> None:
     assert "targets-refuse" not in kinds(replace(state, hosts=strangers))
 
 
+def test_server_errors_are_a_problem_of_the_service_that_its_members_see() -> None:
+    state = done(serving(), c.ReportAlarms(node=node_id(2), alarms=(HostAlarm(kind="alarm", about=1, text="5xx"),)))
+    (found,) = problems_in(state)
+    assert (found.key, found.kind, found.severity) == ("service-1", "server-errors", "critical")
+    assert [found.concerns(each, is_admin=False) for each in (5, 6)] == [True, False]
+
+
 def test_texts_of_alarms_are_for_administrators_and_keep_their_key() -> None:
     state = done(grown(1), c.ReportAlarms(node=node_id(1), alarms=(HostAlarm(kind="alarm", text="a secret"),)))
     (found,) = problems_in(state)
