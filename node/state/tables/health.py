@@ -152,8 +152,8 @@ def is_still_initializing(row: Container, unit: Iterable[Container]) -> bool:
     """Return whether an unhealthy container has data and has never been healthy since its last start.
 
     Its health check must not kill such a container. It may be importing a dump or replaying its log, and after a kill
-    it would come up healthy with part of its data. Call this only for a container that is unhealthy now. `unit` is the
-    container with its sidekicks (helper containers), which may share their volumes with it.
+    it would come up healthy with part of its data. Call this only for a container that is not healthy now. `unit` is
+    the container with its sidekicks (helper containers), which may share their volumes with it.
     """
     kept = (each for each in unit if not may_lose_data(each.launch))
     has_data = any(each.anonymous_volumes or any(sources_of(each.launch).values()) for each in kept)

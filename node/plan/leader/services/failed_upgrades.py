@@ -10,7 +10,11 @@ from node.commands import RollBackFailedUpgrade
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import find_problem, has_settled, is_reachable
-from node.state.tables.health import is_container_failing as is_container_failing
+from node.state.tables.health import (
+    container_health,
+    is_container_failing as is_container_failing,
+    is_still_initializing,
+)
 
 STUCK_MS = 60_000
 """How long a container may be unready before a rollback that waits for it counts as stuck."""
@@ -25,7 +29,7 @@ def roll_back_if_late(
     containers; the service's status message then gives the reason.
     """
     rollback_after = upgrade.roll_back_after_ms
-    if rollback_after is None:
+    if rollback_after is None or any(_may_be_initializing(plan, row) for row in new):
         return False
     if upgrade.monitor_ms and (crash := _find_crash(plan, new)):
         plan.emit(RollBackFailedUpgrade(id=service.id, why=f"the upgrade was rolled back: {crash}"[:MAX_MESSAGE]))
@@ -47,6 +51,14 @@ def roll_back_if_late(
     message = f"the upgrade was rolled back after {rollback_after / 1000:g} s: {why}"
     plan.emit(RollBackFailedUpgrade(id=service.id, why=message[:MAX_MESSAGE]))
     return True
+
+
+def _may_be_initializing(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a unit with data runs without a crash, and has not been healthy yet: a rollback could cut an import."""
+    unit = plan.allocations.unit_of(row)
+    running = (part for part in unit if part.seen.status == "running" and not _has_restarted(part))
+    unready = (part for part in running if container_health(part) not in (None, "healthy"))
+    return is_reachable(plan, row) and any(is_still_initializing(part, unit) for part in unready)
 
 
 def _find_crash(plan: PlanBuilder, new: Sequence[Container]) -> str | None:

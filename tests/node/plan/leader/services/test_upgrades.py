@@ -277,6 +277,33 @@ def test_container_that_runs_and_is_not_healthy_takes_the_upgrade_back() -> None
     )
 
 
+@pytest.mark.parametrize("monitor_ms", [0, 10_000])
+@pytest.mark.parametrize(
+    ("reports", "state"),
+    [
+        ([{"health": "starting"}], "upgrading"),
+        ([{"health": "unhealthy"}], "upgrading"),
+        ([{"health": "healthy"}, {"health": "unhealthy"}], "rolling-back"),
+        ([{"health": "starting", "starts": 2}], "rolling-back"),
+        ([{"status": "exited", "exit_code": 1}], "rolling-back"),
+    ],
+)
+def test_automatic_rollback_spares_only_a_container_that_may_be_initializing_its_data(
+    monitor_ms: int, reports: list[dict[str, Any]], state: str
+) -> None:
+    cluster = Cluster(scale=1)
+    database = launch(data_volumes=("db:/db",))
+    cluster.do(UpgradeService(id=1, launch=database, roll_back_after_ms=PATIENCE, monitor_ms=monitor_ms))
+    cluster.step()
+    row = cluster.rows[-1]
+    for fields in reports:
+        seen = Observation(container_id=row.id, seen=msgspec.structs.replace(row.seen, **fields))
+        cluster.do(ReportContainers(node=cluster.state.hosts[row.host_id or 0].node, observations=(seen,)))
+    cluster.now += 10 * PATIENCE
+    cluster.step(acts=False)
+    assert cluster.state.services[1].state == state
+
+
 def test_container_that_its_host_says_nothing_of_takes_the_upgrade_back() -> None:
     cluster = Cluster(scale=1)
     cluster.upgrade(roll_back_after_ms=PATIENCE)
