@@ -43,3 +43,16 @@ def test_domain_that_answers_5xx_is_a_problem_until_its_traffic_ends(cluster: Cl
     eventually(lambda: visit() == "200 500 502 503 ", "the balancer answers")
     eventually(lambda: visit() and failing() == {"bad.test", "mute.test", "none.test"}, "all are listed", step=1)
     eventually(lambda: not failing(), "the problems end", timeout=90, step=2)
+
+
+def test_reader_that_pauses_gets_all_output_and_a_cut_stream_fails(cluster: Cluster) -> None:
+    """The sizes vary, so that the output ends in each of the buffers on its way."""
+    cluster.node("h1", "container", "create", "box", NGINX, "sleep", "9999", "--host", "h2")
+    sizes = [100_000, *range(1_200_000, 2_400_000, 80_000), 100_000_000]
+    dump = "got=$(node exec box head -c $n /dev/zero | (sleep 70; wc -c)); echo $n $got $?"
+    script = f"for n in {' '.join(map(str, sizes))}; do ({dump}) & sleep 0.5; done; wait"
+    lines = cluster.lab.exec("h1", ["bash", "-o", "pipefail", "-c", script], timeout=200).stdout.splitlines()
+    assert set(lines) == {f"{size} {size} 0" for size in sizes}
+
+    cut = "node exec box cat /dev/zero | (head -c 1; node docker h2 kill r-box >/dev/null 2>&1 & sleep 15; wc -c)"
+    assert cluster.lab.exec("h1", ["bash", "-o", "pipefail", "-c", cut], check=False, timeout=100).returncode != 0

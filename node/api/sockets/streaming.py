@@ -174,6 +174,8 @@ class _StreamHandlers:
             await socket.close(GONE, "the container is gone")
             return
         has_control = _has_control(params)
+        if has_control and not wanted.get("Tty"):
+            socket.allow_slow_reader()
         if REQUEST in wanted:
             other = msgspec.convert(wanted[REQUEST], Attach | CopyFiles | ReachPort)
             await self._bridge(
@@ -208,7 +210,9 @@ class _StreamHandlers:
             await socket.close(GONE, why)
             return
         log.info("%s talks to Docker on %s", _name_of(caller), self._replica.state.hosts[host_id].name)
-        pump = partial(_copy_both_ways, has_control=_has_control(params))
+        if has_control := _has_control(params):
+            socket.allow_slow_reader()
+        pump = partial(_copy_both_ways, has_control=has_control)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_close_when_denied, why_not, socket, nursery.cancel_scope)
             await self._bridge(socket, host_id, ReachDocker(), pump, reads=False)

@@ -318,6 +318,8 @@ class _Connection:
         if not self._pool.has_room_for_socket(self.client):
             await self._respond(_SOCKETS_BUSY, close=True)
             return
+        if self.client and isinstance(self._plain, trio.SocketStream):
+            _keep_alive(self._plain)
         with self._pool.track_websocket(self) as going_away:
             await self._send(render_head(101, handshake_headers(request)))
             socket = Socket(self._stream, trailing=self._parser.buffered, turns=self._pool.turns)
@@ -518,7 +520,7 @@ class _Connection:
 
 
 def _keep_alive(tcp: trio.SocketStream) -> None:
-    """Have the kernel notice a client that has vanished, since a tunnel has no pings."""
+    """Have the kernel notice a client that has vanished: a tunnel has no pings, and slow readers answer none."""
     with suppress(OSError):
         tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE)

@@ -7,6 +7,7 @@ the socket with the matching code.  Follows RFC 6455, implemented by wsproto; no
 import base64
 import binascii
 from collections.abc import Awaitable, Callable
+from math import inf
 
 import msgspec
 import trio
@@ -116,6 +117,14 @@ class Socket:
         self._size = 0
         self._fragments = 0
         self._events = 0
+        self._waits_for_reader = False
+
+    def allow_slow_reader(self) -> None:
+        """Let the client pause its reading for any time: sending then blocks, which slows the sender down.
+
+        Such a client cannot answer pings either, so only TCP notices if it has vanished. `close` keeps its timeout.
+        """
+        self._waits_for_reader = True
 
     async def send_text(self, text: str) -> None:
         """Send a text message; SocketClosed if the client is gone or too slow."""
@@ -158,9 +167,20 @@ class Socket:
         self._is_closing = True
         reason = reason.encode()[:MAX_REASON_BYTES].decode(errors="ignore")
         try:
-            await self._write(CloseConnection(code, reason or None))
+            await self._write(CloseConnection(code, reason or None), self._limits.write_timeout)
         except SocketClosed:
             pass
+
+    async def wait_until_read(self) -> None:
+        """After `allow_slow_reader`, send a close frame and wait for the client's; otherwise do nothing.
+
+        If the connection were closed earlier, the kernel could drop output that the client has not read yet.
+        """
+        from wsproto.events import CloseConnection
+
+        if self._waits_for_reader:
+            await self._send(CloseConnection(NORMAL))
+            await self.drain()
 
     async def finish(self, code: int, reason: str = "") -> None:
         """Send a close frame, and wait up to `close_timeout` for the client's close frame.
@@ -188,10 +208,11 @@ class Socket:
             try:
                 await self._send(Ping())
             except SocketClosed:
-                return
+                if self._is_broken or not self._waits_for_reader:
+                    return
             await trio.sleep(timeout)
-            if not self._is_reading:
-                # The task that serves the socket is busy, so there may be unread input.
+            if not self._is_reading or self._waits_for_reader:
+                # The task that serves the socket is busy, or the client is: the pong or the ping may be unread.
                 self._last_received_at = trio.current_time()
             elif self._last_received_at < pinged_at:
                 self._is_broken = True
@@ -274,14 +295,14 @@ class Socket:
     async def _send(self, event: object) -> None:
         if self._is_closing:
             raise SocketClosed("the socket is closing")
-        await self._write(event)
+        await self._write(event, inf if self._waits_for_reader else self._limits.write_timeout)
 
-    async def _write(self, event: object) -> None:
+    async def _write(self, event: object, timeout: float) -> None:
         from wsproto.events import Event
         from wsproto.utilities import LocalProtocolError
 
         assert isinstance(event, Event)
-        with trio.move_on_after(self._limits.write_timeout):
+        with trio.move_on_after(timeout):
             async with self._writing:
                 if self._is_broken:
                     raise SocketClosed("the peer is gone")
@@ -313,6 +334,7 @@ async def run_socket(socket: Socket, serve: "SocketServer", going_away: trio.Can
                 nursery.start_soon(_keep_alive, socket, nursery.cancel_scope)
                 try:
                     await serve(socket)
+                    await socket.wait_until_read()
                 except* SocketClosed:
                     pass
                 nursery.cancel_scope.cancel()

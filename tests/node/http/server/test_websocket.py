@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 from hypothesis import given, settings, strategies as st
-from trio.testing import MemorySendStream, MockClock, memory_stream_pair
+from trio.testing import MemorySendStream, MockClock, lockstep_stream_pair, memory_stream_pair
 from wsproto.connection import CLIENT, Connection
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping, Pong, TextMessage
 from wsproto.frame_protocol import Opcode
@@ -399,3 +399,49 @@ def test_messages_survive_any_fragments_and_any_packets(texts: list[str], pieces
             nursery.cancel_scope.cancel()
 
     trio.run(main, clock=MockClock(autojump_threshold=0))
+
+
+@pytest.mark.parametrize("is_buffered", [False, True])
+async def test_slow_reader_slows_the_sender_and_gets_everything(autojump_clock: MockClock, is_buffered: bool) -> None:
+    ours, theirs = memory_stream_pair() if is_buffered else lockstep_stream_pair()
+    peer, sent, received = Peer(ours), [], []
+
+    async def dump(socket: Socket) -> None:
+        socket.allow_slow_reader()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(socket.drain)
+            for text in "abc":
+                await socket.send_text(text)
+                sent.append(text)
+                await trio.sleep(100)
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_socket, Socket(theirs), dump, trio.CancelScope())
+        await trio.sleep(3600)
+        assert (len(sent), len(nursery.child_tasks)) == (3 if is_buffered else 0, 1)
+        while not isinstance(event := await peer.receive(), CloseConnection):
+            received += [event.data] if isinstance(event, TextMessage) else []
+        await peer.send(event.response())
+    assert (received, event.code) == (["a", "b", "c"], 1000)
+
+
+@pytest.mark.parametrize("cause", ["client", "server", "shutdown"])
+async def test_wait_for_a_slow_reader_ends_when_either_side_closes(autojump_clock: MockClock, cause: str) -> None:
+    ours, theirs = lockstep_stream_pair()
+    socket, going_away = Socket(theirs), trio.CancelScope()
+    socket.allow_slow_reader()
+
+    async def dump(socket: Socket) -> None:
+        with trio.move_on_after(100 if cause == "server" else 9999):
+            await socket.send_text("a")
+        await socket.close(1008)
+
+    with trio.fail_after(200):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run_socket, socket, dump, going_away)
+            await trio.sleep(100)
+            if cause == "client":
+                await ours.aclose()
+            elif cause == "shutdown":
+                going_away.cancel()
