@@ -8,6 +8,7 @@ An `external_id` is Docker's id of a container.
 import json
 import os
 import signal
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
@@ -30,6 +31,10 @@ POLL_INTERVAL = 0.05
 HANG_UP_TIMEOUT = 5.0
 HANG_UP_GRACE = 0.5
 """Seconds between SIGHUP and SIGKILL."""
+EXIT_POLL_INTERVAL = 0.25
+"""Seconds between two checks whether a command with a slow reader has exited."""
+MAX_READ_AHEAD_BYTES = 8 * 1024 * 1024
+"""Most output of an exited command that is kept for a slow reader. Docker's own buffers hold about 1.5 MB."""
 
 
 class ClientCall(Protocol):
@@ -87,7 +92,8 @@ class DockerStreams:
         async with upgrade_raw(self._url, f"{prefix}/exec/{exec_id}/start", body) as response:
             session = DockerExec(self._call, exec_id, external_id, spec, response)
             try:
-                yield session
+                async with _reading_ahead(session):
+                    yield session
             finally:
                 with trio.move_on_after(HANG_UP_TIMEOUT, shield=True):
                     await session.hang_up()
@@ -99,7 +105,9 @@ class DockerStreams:
         spec = ExecSpec(command=(), tty=bool(found["Config"]["Tty"]))
         path = f"{prefix}/containers/{external_id}/attach?stream=1&stdin=1&stdout=1&stderr=1"
         async with upgrade_raw(self._url, path, None) as response:
-            yield DockerAttachment(self._call, "", external_id, spec, response)
+            session = DockerAttachment(self._call, "", external_id, spec, response)
+            async with _reading_ahead(session):
+                yield session
 
     @asynccontextmanager
     async def archive(self, external_id: str, path: str, mode: CopyMode) -> AsyncIterator[DockerArchive]:
@@ -126,6 +134,18 @@ class DockerStreams:
             tty=spec.tty,
         )
         return str(made["Id"])
+
+
+@asynccontextmanager
+async def _reading_ahead(session: "DockerExec") -> AsyncIterator[None]:
+    """Run the session's `read_ahead_after_exit` during the block. An error of the block is raised without a group."""
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(session.read_ahead_after_exit)
+            yield
+            nursery.cancel_scope.cancel()
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from errors.exceptions[0].__cause__
 
 
 def _prefix(client: Any) -> str:
@@ -166,6 +186,11 @@ class DockerExec:
         self._demultiplexer = Demultiplexer()
         self._pieces: list[tuple[int, bytes]] = []
         self._has_ended = False
+        self._has_output = False
+        self._reading = trio.Lock()
+        self._ahead: deque[bytes] = deque()
+        """Output that was read from Docker before `receive` asked for it."""
+        self._read_error: EngineError | None = None
 
     async def send(self, data: bytes) -> None:
         if not self._has_ended:
@@ -177,14 +202,50 @@ class DockerExec:
     async def receive(self) -> tuple[int, bytes] | None:
         """Return the next output as (stream, data), or None at the end. The stream is 1, 2, or BOTH for a terminal."""
         while not self._pieces:
-            data = await self._response.receive()
-            if not data:
+            if not (data := await self._next_bytes()):
                 self._has_ended = True
                 return None
+            self._has_output = True
             if self._has_terminal:
                 return BOTH, data
             self._pieces = [(kind, piece) for kind, piece, _ in self._demultiplexer.feed(data) if piece]
         return self._pieces.pop(0)
+
+    async def _next_bytes(self) -> bytes:
+        if not self._ahead:
+            async with self._reading:
+                if self._read_error is not None:
+                    raise self._read_error
+                if not self._ahead:
+                    return await self._response.receive()
+        return self._ahead.popleft()
+
+    async def read_ahead_after_exit(self) -> None:
+        """Read the rest of the output into memory as soon as the command has exited, if the reader is behind.
+
+        Two seconds after the exit, Docker drops the output that it has not passed on, and still reports success.
+        """
+        pid, has_looked = None, False
+        while not self._has_ended and self._read_error is None and b"" not in self._ahead:
+            await trio.sleep(EXIT_POLL_INTERVAL)
+            if not self._has_output or self._reading.locked():
+                continue
+            if not has_looked:
+                # Docker may not answer during those two seconds.
+                with trio.move_on_after(2 * EXIT_POLL_INTERVAL), suppress(EngineError):
+                    pid, has_looked = await self._host_pid(), True
+            if pid is None or not os.access(f"/proc/{pid}", os.F_OK):
+                await self._read_ahead()
+
+    async def _read_ahead(self) -> None:
+        room = MAX_READ_AHEAD_BYTES - sum(map(len, self._ahead))
+        while room > 0:
+            async with self._reading:
+                try:
+                    self._ahead.append(data := await self._response.receive())
+                except EngineError as error:
+                    self._read_error, data = error, b""
+            room = room - len(data) if data else 0
 
     async def resize(self, columns: int, rows: int) -> None:
         if not self._has_terminal:
@@ -234,6 +295,10 @@ class DockerExec:
 
 class DockerAttachment(DockerExec):
     """A session attached to a container's main process, which keeps running when the session closes."""
+
+    async def _host_pid(self) -> int | None:
+        found = await self._call(lambda client: client.inspect_container(self._external_id)["State"])
+        return await trio.to_thread.run_sync(find_process, found["Pid"], self._external_id)
 
     async def resize(self, columns: int, rows: int) -> None:
         with suppress(EngineError):  # It has ended, or has no terminal.

@@ -48,7 +48,7 @@ def test_domain_that_answers_5xx_is_a_problem_until_its_traffic_ends(cluster: Cl
 def test_reader_that_pauses_gets_all_output_and_a_cut_stream_fails(cluster: Cluster) -> None:
     """The sizes vary, so that the output ends in each of the buffers on its way."""
     cluster.node("h1", "container", "create", "box", NGINX, "sleep", "9999", "--host", "h2")
-    sizes = [100_000, *range(1_200_000, 2_400_000, 80_000), 100_000_000]
+    sizes = [100_000, *range(1_200_000, 2_800_000, 80_000), 100_000_000]
     dump = "got=$(node exec box head -c $n /dev/zero | (sleep 70; wc -c)); echo $n $got $?"
     script = f"for n in {' '.join(map(str, sizes))}; do ({dump}) & sleep 0.5; done; wait"
     lines = cluster.lab.exec("h1", ["bash", "-o", "pipefail", "-c", script], timeout=200).stdout.splitlines()
