@@ -33,6 +33,7 @@ from node.model import (
     Service,
     ServiceConfig,
     Sidekick,
+    Stack,
     StackFiles,
     Superseded,
     ToServiceUpgrade,
@@ -195,7 +196,9 @@ def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> No
 
 def _check_writers(txn: Txn, before: Service, after: Service) -> None:
     if txn.feature_level >= 5:
-        check_upgraded_writers(before, after, shared_folders(txn.settings))
+        check_upgraded_writers(
+            before, after, shared_folders(txn.settings), stack=txn.table(Stack)[before.stack_id].name
+        )
 
 
 def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
@@ -309,7 +312,8 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     check_successor(row, successor)
     if txn.feature_level >= 5:
-        check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale")
+        stack = txn.table(Stack)[successor.stack_id].name
+        check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale", stack=stack)
     done = transition_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,

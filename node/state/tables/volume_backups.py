@@ -29,7 +29,7 @@ from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
 from node.state.tables.backup_repositories import NO_REPOSITORY, record_check, repository_of
 from node.state.tables.environments import live_environment
-from node.state.tables.hosts import host_by_node, remove_host
+from node.state.tables.hosts import host_by_node, remove_host, volumes_with_home
 from node.state.txn import Txn
 
 MAX_TASKS = 1000
@@ -120,10 +120,9 @@ def _claim_home(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     """
     known = {each.name for each in data_on_host(txn.view(), host.id)}
     new = {each.name: each for each in command.volumes if each.name not in known}
-    others = (each for each in txn.table(Host).values() if each.environment_id == host.environment_id)
-    elsewhere = {name for each in others if each.removed is None for name, _ in each.volumes if name in new}
+    elsewhere = volumes_with_home(txn, host.environment_id, set(new))
     for name, volume in new.items():
-        if volume.path or name in elsewhere or txn.allocations.volumes.get((host.environment_id, name)):
+        if volume.path or name in elsewhere:
             raise RefusedError("Conflict", f"{volume.title} is no longer on {host.name}: see `node volume ls`")
     txn.put(_with_volumes(txn, host, new.values()))
 

@@ -17,6 +17,7 @@ from node.model import Host, LaunchConfig, Service, SlotVolume, State
 from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters, shorten_name
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
+from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import (
@@ -31,7 +32,7 @@ from node.state.resources.volumes import (
     sources_of,
 )
 from node.state.rules.affinity import is_global
-from node.state.rules.single_writer import PER_HOST, VOLUMES_LABEL
+from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -129,7 +130,7 @@ class VolumeHomes:
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
             return ()
-        spreads = any(each.labels.get(VOLUMES_LABEL) == PER_HOST for each in launches)
+        spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
             linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
@@ -164,6 +165,20 @@ class VolumeHomes:
                 found += gpu_filters([launch])
                 found += [] if launch.requested_host_id is None else [RequestedHost(launch.requested_host_id)]
         return tuple(dict.fromkeys(found))
+
+    def stack_preference(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
+        """Return a soft filter that steers a service's new volumes to the home of another volume of its stack.
+
+        A stack with data on two hosts fails with either of them. Data per host neither follows nor attracts volumes.
+        """
+        names = self._names(launches)
+        if service_id is None or not names or any(map(self._homes, names)) or self._spreads(launches, service_id):
+            return ()
+        others = self._stack_volumes.get(self._state.services[service_id].stack_id, ())[:MAX_LINKED]
+        return tuple(islice((_volume_filter(name, homes) for name in others if (homes := self._homes(name))), 1))
+
+    def _spreads(self, launches: Sequence[LaunchConfig], service_id: int | None) -> bool:
+        return has_data_per_host(launches, "/" if service_id is None else path_of(self._state, service_id))
 
     def _mounted(self, launches: Sequence[LaunchConfig]) -> Iterator[tuple[str, bool]]:
         """Yield the local volumes and folders of a unit, and whether they hold data; a global service has its own."""
@@ -246,6 +261,16 @@ class VolumeHomes:
         everywhere = ((left, host.id) for host in self._hosts for left in host.anonymous_volumes)
         for left, host_id in sorted(everywhere, key=lambda each: (-each[0].left_at, each[0].number)):
             found.setdefault(left.service_id, []).append((left, host_id))
+        return found
+
+    @cached_property
+    def _stack_volumes(self) -> dict[int, list[str]]:
+        """Stack id → one volume or written folder of each of its services, except those with data per host."""
+        found: dict[int, list[str]] = {}
+        for service in {each.id: each for users in self._users.values() for each in users}.values():
+            if not self._spreads(launches := _launches(service), service.id):
+                written = (name for name, writes in self._mounted(launches) if writes)
+                found.setdefault(service.stack_id, []).extend(islice(written, 1))
         return found
 
     @cached_property
