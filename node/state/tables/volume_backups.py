@@ -55,7 +55,7 @@ def backup_key(host_id: int, volumes: Iterable[TaskVolume]) -> BackupKey:
 
 @handles(CreateVolumeTask)
 def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
-    """Queue a backup or restore for a host. If an identical task is unfinished, return that task instead."""
+    """Queue a backup or restore for a host. If an identical task is pending, return that task instead."""
     live_environment(txn, command.environment_id)
     host = _host_in(txn, command.environment_id, command.host_id)
     if repository_of(txn, command.environment_id) is None:
@@ -73,12 +73,18 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
         _claim_home(txn, command, host)
     for row in txn.table(VolumeTask).values():
         # Idempotent, so that an interrupted CLI call that is run again attaches to its existing task.
-        if row.finished is None and all(getattr(row, each) == getattr(command, each) for each in _CONFIG_FIELDS):
+        if _is_pending(txn, row) and all(getattr(row, each) == getattr(command, each) for each in _CONFIG_FIELDS):
             return Done("volumeTask", row.id)
     _make_room(txn, command, host)
     row = txn.new_row(VolumeTask, command)
     txn.put(row)
     return Done("volumeTask", row.id)
+
+
+def _is_pending(txn: Txn, row: VolumeTask) -> bool:
+    """Whether a task can still fulfil a new request.  A backup that has begun may lack what was written since."""
+    has_begun = row.operation == "backup" and row.started is not None and txn.feature_level >= 5
+    return row.finished is None and not has_begun
 
 
 def _host_in(txn: Txn, environment_id: int, host_id: int) -> Host:
@@ -154,9 +160,9 @@ def _make_room(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     """Drop the earlier tasks for these volumes but the last good one, and those of hosts that are gone."""
     rows = [row for row in txn.table(VolumeTask).values() if row.environment_id == command.environment_id]
     waiting = [row for row in rows if row.host_id == host.id and row.finished is None]
-    if len(waiting) >= MAX_OPEN or any(_is_like(row, command) for row in waiting):
+    if len(waiting) >= MAX_OPEN or any(_is_like(row, command) and _is_pending(txn, row) for row in waiting):
         raise RefusedError("Conflict", f"{host.name} is busy with this already: see `node volume tasks`")
-    same = [row for row in rows if _is_like(row, command)]
+    same = [row for row in rows if _is_like(row, command) and row.finished is not None]
     good = max((row.id for row in same if not row.has_failed), default=0)
     hosts = {each.id for each in txn.table(Host).values() if each.removed is None}
     to_drop = {row.id for row in same if row.id != good} | {row.id for row in rows if row.host_id not in hosts}

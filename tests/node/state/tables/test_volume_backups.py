@@ -358,3 +358,12 @@ def test_a_scheduled_backup_waits_while_an_upgrade_judges_its_containers() -> No
     replica = with_database(**{"corral.backup": "1h"})
     replica.apply(c.UpgradeService(id=1, launch=replica.state.services[1].launch, roll_back_after_ms=60_000))
     assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is None
+
+
+def test_a_backup_that_has_begun_does_not_stand_in_for_a_later_request() -> None:
+    replica = with_database()
+    first = replica.apply(task())
+    assert replica.apply(task(uuid="while it waits")) == first
+    report(replica, "running")
+    assert replica.apply(task(uuid="after further writes")) == replica.apply(task(uuid="once more")) != first
+    assert [row.finished for row in replica.state.volume_tasks.values()] == [None, None]
