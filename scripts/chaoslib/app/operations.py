@@ -44,12 +44,14 @@ class Operator:
         return {
             "good release": (2, lambda rng: self.deploy("good", confirms=rng.random() < 0.5)),
             "bad release": (1, self._deploy_bad_release),
+            "rollback": (1, self._roll_back),
             "scale": (3, self._scale_any),
             "backup": (4, self._back_up_any),
             "restore": (1, self._restore),
             "move": (3, self._move),
             "drain": (2, self._drain),
             "prune": (1, self._prune),
+            "check": (0.5, self._check_repository),
         }
 
     def pause(self, seconds: float) -> None:
@@ -91,7 +93,9 @@ class Operator:
             self.terminal.note(f"release {number} is {kind}")
             result = self.terminal.run(f"compose up -d --build {WAIT}{' --confirm-upgrade' * confirms}")
             self.expect(result, lambda: kind != "crashing", "the release works", ["scale"])
-            self.expect(result, lambda: serving() == {number}, "only the new release runs", ["outage", "scale"])
+            self.expect(
+                result, lambda: serving() == {number}, "only the new release runs", ["deploy", "outage", "scale"]
+            )
             if result.status != 0 or not confirms:
                 self.pause(observes)
                 result = self.terminal.run(f"compose up -d --rollback {WAIT}")
@@ -103,6 +107,14 @@ class Operator:
             self.deploy("crashing", confirms=False)
         else:
             self.deploy("failing", confirms=False, observes=MAX_UNREPORTED_OUTAGE + 5)
+
+    def _roll_back(self, rng: Random) -> None:
+        """Roll back whatever the other thread may be deploying."""
+        with self.activity("deploy"):
+            self.terminal.run(f"stack rollback shop --yes {WAIT}")
+
+    def _check_repository(self, rng: Random) -> None:
+        self.terminal.run("volume repository check")
 
     def _scale_any(self, rng: Random) -> None:
         service, count = rng.choice(sorted(SCALES)), rng.choice((0, 1, 2, 2, 3))
@@ -116,7 +128,7 @@ class Operator:
             self.expect(result, lambda: len(self.world.running(service)) == count, f"{count} containers run")
 
     def _back_up_any(self, rng: Random) -> None:
-        self.back_up(rng.choice(("shop/db", "shop/db shop/uploads")), rng.choice(("", "paused", "stopped", "live")))
+        self.back_up(rng.choice(("shop/db", "shop")), rng.choice(("", "paused", "stopped", "live")))
 
     def back_up(self, services: str, mode: str = "") -> None:
         """Back up `services`, among them the database, and note its snapshot unless the mode makes no promise."""

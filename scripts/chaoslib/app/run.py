@@ -51,7 +51,8 @@ class ShopChaos:
         with self._reporting("the run"):
             client.wait_acknowledged()
             with client.ordering(ORDER_INTERVAL), self._observing():
-                self._operator.back_up("shop/db shop/uploads")
+                self._operator.back_up("shop")
+                self._terminal.run("volume schedule --every 1m --keep 1000")
                 self._operate()
                 with self._reporting("after the faults"):
                     self._recover(client)
@@ -115,6 +116,7 @@ class ShopChaos:
         for row in world.rows("services"):
             if row["scale"] == 0:
                 terminal.run(f"service scale {row['id']}=1")
+        terminal.run("volume repository check")  # As the problem of an earlier check that has failed advises.
         try:
             eventually(lambda: not world.problems(), "the problem list empties", timeout=RECOVERY_TIMEOUT)
             client.wait_acknowledged()
@@ -128,7 +130,9 @@ class ShopChaos:
             terminal.report(f"two database servers at {sample.at - terminal.started_at:.1f}: {sorted(sample.servers)}")
         if began_at := rules.find_unreported_outage(attempts, record.samples):
             terminal.report(f"the shop failed for a minute from {began_at - terminal.started_at:.1f} without a problem")
+        terminal.run("volume schedule --every never")
         terminal.check_advice()
+        record.backups = self._world.good_backups() | record.backups
         server = eventually(lambda: next(iter(self._world.running("db")), None), "the database runs")
         final, snapshots = self._world.read_database(server.host, server.id), {}
         for snapshot in dict.fromkeys((*record.backups, *(each.snapshot for each in record.restores))):

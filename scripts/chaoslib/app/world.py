@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
-from scripts.chaoslib.app.rules import Sample, Tables
+from scripts.chaoslib.app.rules import Backup, Sample, Tables
 from scripts.demolib.api import ask
 from scripts.demolib.cluster import Cluster, Json, check_program, eventually
 from scripts.demolib.shop import READ_TABLES, Order
@@ -139,6 +139,13 @@ class ShopWorld:
         self.lab.exec(host, [*inside, "pg_amcheck", "--install-missing", "--heapallindexed"], timeout=120)
         orders, sold = json.loads(text.stdout)
         return Tables([Order(*row) for row in orders], sold)
+
+    def good_backups(self) -> dict[str, Backup]:
+        """Return the database's snapshots that are listed without a warning, among them the scheduled ones."""
+        rows = json.loads(self.cluster.node(self.healthy[0], "volume", "snapshots", DATA_VOLUME, "--json"))
+        offset = time.monotonic() - time.time()
+        good = (row for row in rows if row["mode"] != "live" and not row["isTorn"])
+        return {row["id"][:8]: Backup(at := row["time"] / 1000 + offset, at) for row in good}
 
     def read_snapshot(self, snapshot: str) -> Tables:
         """Restore a snapshot into a new volume, and return the tables that a new server finds there."""
