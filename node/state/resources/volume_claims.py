@@ -5,7 +5,7 @@ the one table of what may coincide. Claims are derived from the rows of the oper
 How many containers may write to a volume at once is decided by node.state.rules.single_writer.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
 
 import msgspec
@@ -21,7 +21,7 @@ ClaimKind = Literal["hold", "move", "backup", "restore", "outdated"]
 completely.  `backup`, `restore`: such a task is queued or running.  `outdated`: a move has left this copy behind.
 """
 
-_ADMITTED: Mapping[ClaimKind, Collection[VolumeUse]] = {
+_ADMITTED: Mapping[ClaimKind, tuple[VolumeUse, ...]] = {
     "hold": (),
     "move": ("container",),
     # A host runs its tasks one after the other, and itself pauses or stops the containers when a task needs that.
