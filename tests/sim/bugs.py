@@ -159,7 +159,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a late restore gives a volume that has moved a second home",
         "node.state.tables.volume_backups",
-        "        _claim_home(txn, command, host)",
+        "        _check_home(txn, command, host)",
         "        pass",
         ("claims",),
     ),
@@ -173,7 +173,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a database is scaled to two servers",
         "node.state.tables.services",
-        "    check_single_writer(before, after.scale, shared)\n",
+        "    check_single_writer(before, after.scale, shared, stack=stack)\n",
         "",
         ("claims",),
     ),

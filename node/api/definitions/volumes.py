@@ -41,7 +41,7 @@ from node.http.server.errors import ApiError
 from node.model import Container, Service, State
 from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
-from node.state.resources.volume_claims import blocking_claim
+from node.state.resources.volume_claims import VolumeClaim, blocking_claim
 from node.state.resources.volumes import is_folder
 
 MAX_USERS = 100
@@ -147,6 +147,11 @@ def _instance_of(call: Call, row: Volume) -> Container | None:
     return row.mounts[0].container if row.mounts and row.name is None else None
 
 
+def _claim_against_removal(state: State, row: Volume) -> VolumeClaim | None:
+    host, name = state.hosts.get(row.host_id), row.engine_name or row.name or ""
+    return None if host is None else blocking_claim(host, [name], "removal", state.volume_tasks.values())
+
+
 async def _check_unused(state: State, row: Volume) -> None:
     index = Index(state)
     await finish(prepare_volumes(index, row.host_id))
@@ -155,8 +160,7 @@ async def _check_unused(state: State, row: Volume) -> None:
         _name_of(state, each.row) + (" (for a rollback)" if each.is_for_rollback else "")
         for each in islice(users_of(index, latest), 5)
     ]
-    host, name = state.hosts.get(row.host_id), row.engine_name or row.name or ""
-    if host is not None and (claim := blocking_claim(host, [name], "removal", state.volume_tasks.values())):
+    if claim := _claim_against_removal(state, row):
         raise ApiError("Conflict", f"{row.name or row.path} stays: {claim.explanation}")
     if users or row.name is None:
         why = f"it is used by {', '.join(users)}: remove them first" if users else "it goes with its container"
@@ -230,7 +234,7 @@ VOLUME = Definition(
             frozenset({"inactive"}),
             output="volume",
             command=_remove,
-            when=lambda call, row: next(users_of(call.index, row), None) is None,
+            when=lambda call, row: not (any(users_of(call.index, row)) or _claim_against_removal(call.state, row)),
         ),
     ),
     acl={"admin": "rd", "project": "rd"},

@@ -15,7 +15,7 @@ from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
 from node.state.resources.slot_volumes import MAX_PATH
-from node.state.resources.volume_claims import check_unclaimed
+from node.state.resources.volume_claims import check_unclaimed, restore_targets
 from node.state.resources.volumes import (
     MAX_NAME,
     data_on_host,
@@ -70,7 +70,7 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
     if command.dead_host_id:
         _check_rescue(txn, command, host)
     elif command.operation == "restore" and txn.feature_level >= 5:
-        _claim_home(txn, command, host)
+        _check_home(txn, command, host)
     for row in txn.table(VolumeTask).values():
         # Idempotent, so that an interrupted CLI call that is run again attaches to its existing task.
         if _is_pending(txn, row) and all(getattr(row, each) == getattr(command, each) for each in _CONFIG_FIELDS):
@@ -118,19 +118,20 @@ def _check_volumes(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
         check_unclaimed(claimant, [each.name], "restore" if command.operation == "restore" else "backup")
 
 
-def _claim_home(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
-    """Make `host` the home of the volumes that a restore creates there; raise RefusedError if one has another home.
+def _check_home(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
+    """Raise RefusedError if a restore would give a volume a second home.
 
-    The request may stem from a state in which a volume had not moved yet. And a service that is created during the
-    restore must not start with an empty volume on another host.
+    The request may stem from a state in which the volume had not moved yet.
     """
     known = {each.name for each in data_on_host(txn.view(), host.id)}
     new = {each.name: each for each in command.volumes if each.name not in known}
     elsewhere = volumes_with_home(txn, host.environment_id, set(new))
+    for name, host_id in restore_targets(txn.table(VolumeTask).values(), host.environment_id):
+        if (other := txn.table(Host).get(host_id)) is not None and other.removed is None and other.id != host.id:
+            elsewhere.add(name)
     for name, volume in new.items():
         if volume.path or name in elsewhere:
-            raise RefusedError("Conflict", f"{volume.title} is no longer on {host.name}: see `node volume ls`")
-    txn.put(_with_volumes(txn, host, new.values()))
+            raise RefusedError("Conflict", f"{volume.title} is on another host than {host.name}: see `node volume ls`")
 
 
 def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:

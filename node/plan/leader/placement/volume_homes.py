@@ -19,7 +19,7 @@ from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volume_claims import blocking_claim
+from node.state.resources.volume_claims import blocking_claim, restore_targets
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -244,7 +244,7 @@ class VolumeHomes:
 
     @cached_property
     def _left_behind(self) -> dict[str, dict[int, int]]:
-        """Volume, or key of a folder → host → the service that has left it there."""
+        """Volume, or key of a folder → host → the service that has left it there; 0 if it is being restored there."""
         found: dict[str, dict[int, int]] = {}
         for host in self._hosts:
             for name, service_id in host.volumes:
@@ -252,6 +252,10 @@ class VolumeHomes:
                 if not is_folder(name) or service is None or not is_global(service.launch.labels):
                     for key in folder_keys(name, writes=True) if is_folder(name) else (name,):
                         found.setdefault(key, {})[host.id] = service_id
+        members = {host.id for host in self._hosts}
+        for name, host_id in restore_targets(self._state.volume_tasks.values(), self._environment_id):
+            if host_id in members:
+                found.setdefault(name, {}).setdefault(host_id, 0)
         return found
 
     @cached_property

@@ -314,9 +314,8 @@ def test_upgrade_rolls_back_by_itself_with_another_leader_after_each_single_comm
     cluster = world("with data", 3, 1)
     cluster.one_by_one = True
     kept = {(row.id, row.address) for row in cluster.live(1)}
-    new = launch(
-        image_uuid="docker:nginx:2", data_volumes=("data:/data",), labels={f"{RULE_PREFIX}host_label": "ssd=true"}
-    )
+    labels = {VOLUMES_LABEL: "per-host", f"{RULE_PREFIX}host_label": "ssd=true"}
+    new = launch(image_uuid="docker:nginx:2", data_volumes=("data:/data",), labels=labels)
     for host_id in (1, 2):
         assert cluster.try_(UpdateHost(id=host_id, labels={"ssd": "true"}))
     assert cluster.try_(UpgradeService(id=1, launch=new, roll_back_after_ms=5000))
