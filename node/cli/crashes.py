@@ -64,6 +64,12 @@ def describe_crash(row: Json) -> str:
     return "has failed" if runs_once(row) else "does not keep running"
 
 
+def fails_to_start(row: Json) -> bool:
+    """Return whether the host's last attempt to create or start a container has failed, even if it has run before."""
+    has_failed = row["state"] == "starting" and row.get("condition") == "failed"
+    return row["state"] == "error" or (has_failed and row.get("exitCause") is None)
+
+
 def cannot_run(row: Json) -> bool:
     """Whether the image of a container has no program to run: no later attempt helps."""
     return row.get("exitCause") == "no-program"

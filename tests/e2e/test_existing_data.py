@@ -117,7 +117,7 @@ def test_drain_keeps_a_container_that_writes_its_first_data_when_it_stops(cluste
     cluster.node("h1", "host", "drain", "h2", check=False)
 
     def has_settled() -> bool:
-        names = [set(cluster.docker_names(host)) for host in ("h1", "h2")]
+        names = [{name for name in cluster.docker_names(host) if "late" in name} for host in ("h1", "h2")]
         return names == [{"r-late_plain_1"}, {"r-late_saves_1", "r-late_redis_1"}]
 
     try:

@@ -14,6 +14,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from node.cli.compose.deployment import Deployment
+from node.cli.crashes import fails_to_start
 from node.cli.errors import CliError
 from node.cli.names import UNREACHABLE_STATES
 from node.cli.output import clean
@@ -121,7 +122,7 @@ def take_over(deployment: Deployment, containers: Sequence[ComposeContainer]) ->
     stack.refresh(with_containers=True)
     for name in {each.successor.name for each in containers}:
         for row in stack.require(name).get("instances") or ():
-            if row["state"] == "error":
+            if fails_to_start(row):
                 session.client.delete(session.path("container", row["id"]))
 
 

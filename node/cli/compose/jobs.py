@@ -11,7 +11,15 @@ from typing import Any
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.crashes import CrashWatch, describe_crash, describe_exit, is_completed, last_lines, runs_once
+from node.cli.crashes import (
+    CrashWatch,
+    describe_crash,
+    describe_exit,
+    fails_to_start,
+    is_completed,
+    last_lines,
+    runs_once,
+)
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.following import PollResult, follow
 from node.cli.names import REMOVAL_STATES
@@ -122,7 +130,7 @@ def _update_status(stack: RemoteStack, job: Job, now: float) -> None:
     job.watch.note(job.seen.containers, now)
     if job.seen.lacks_only_health and job.seen.reason:
         job.health_reason = job.seen.reason
-    broken = (str(row["id"]) for row in job.seen.containers if row["state"] == "error")
+    broken = (str(row["id"]) for row in job.seen.containers if fails_to_start(row))
     job.errors_since = {each: job.errors_since.get(each, now) for each in broken}
 
 
@@ -179,7 +187,7 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
         return
     for job in failing:
         if (row := _culprit(job, now)) is not None:
-            is_error = row["state"] == "error"
+            is_error = fails_to_start(row)
             what = f"service {job.name} {'cannot start' if is_error else describe_crash(row)}"
             why = clean(f"{row['name']}: {message_of(row)}") if is_error else describe_exit(row)
             hint = '; a job that may end needs `restart: "no"`' if is_completed(row) else ""
