@@ -30,18 +30,19 @@ def test_domain_that_answers_5xx_is_a_problem_until_its_traffic_ends(cluster: Cl
         script = f"echo '{config}' >/tmp/conf; exec nginx -c /tmp/conf"
         create = ("service", "create", f"site/{name}", NGINX, "--domain", f"{name}.test:80")
         cluster.node("h1", *create, "--", "sh", "-c", script)
-    cluster.node("h1", "service", "create", "site/none", NGINX, "--domain", "none.test:80", "--scale", "0")
-    curl = "curl -sk -o /dev/null -w '%{http_code} ' --connect-to ::h2: https://$name.test"
+    target = f"--noproxy '*' --resolve $name.test:443:{cluster.lab.address('h2')} https://$name.test"
+    curl = f"curl -sk -o /dev/null -w '%{{http_code}} ' {target}"
 
     def visit() -> str:
-        return cluster.lab.exec("h1", ["sh", "-c", f"for name in good bad mute none; do {curl}; done; true"]).stdout
+        return cluster.lab.exec("h1", ["sh", "-c", f"for name in good bad mute; do {curl}; done; true"]).stdout
 
     def failing() -> set[str]:
         problems = json.loads(cluster.node("h1", "problems", "--json", check=False))
         return {name for each in problems if each["kind"] == "server-errors" for name in each["affects"]}
 
-    eventually(lambda: visit() == "200 500 502 503 ", "the balancer answers")
-    eventually(lambda: visit() and failing() == {"bad.test", "mute.test", "none.test"}, "all are listed", step=1)
+    eventually(lambda: visit().startswith("200 500"), "the balancer answers")
+    assert visit() == "200 500 502 "
+    eventually(lambda: visit() and failing() == {"bad.test", "mute.test"}, "all are listed", step=1)
     eventually(lambda: not failing(), "the problems end", timeout=90, step=2)
 
 

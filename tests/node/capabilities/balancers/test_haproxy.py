@@ -477,3 +477,13 @@ async def test_keys_are_not_written_to_a_disk() -> None:
     haproxy = Haproxy(HaproxyFiles(BalancerFolder.of(Path("/proc/balancers"), "one")), trio.lowlevel.checkpoint)
     with pytest.raises(EngineError, match="never written to a disk"):
         await haproxy.prepare(*planned(balancing(EMPTY)))
+
+
+async def test_backends_count_the_errors_of_targets_and_of_the_balancer_itself() -> None:
+    async with rigged() as rig:
+        state = serving(serving(serving(EMPTY, 1, A), 2, "127.0.0.9"), 3)
+        await rig.start(balancing(state, *(rig.rule(number, hostname=f"{number}.test") for number in (1, 2, 3))))
+        assert await rig.who("/", "1.test") == A
+        assert [await rig.who(f"/sick/{A}", f"{number}.test") for number in (1, 2, 3)] == ["500", "503", "503"]
+        counts = {each.service_id: (each.requests, each.errors) for each in (await rig.haproxy.backends()).values()}
+        assert counts == {1: (2, 1), 2: (1, 1), 3: (1, 1)}
