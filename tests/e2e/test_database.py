@@ -100,6 +100,30 @@ def test_import_that_outlasts_the_health_check_is_not_cut_short(database: Databa
     assert database.sql(home, "SELECT count(*) FROM rows") == "20"
 
 
+def test_schedule_of_the_environment_backs_up_a_first_import_that_no_backup_may_stop(
+    cluster: Cluster, database: Database
+) -> None:
+    database.deploy(first_start="sleep 600", start_period="0s")
+    started = cluster.find(database.name)["startedAt"]
+    stopped = cluster.lab.exec(
+        "h1", ["node", "volume", "backup", "schedule", "--mode", "stopped"], check=False, timeout=200
+    )
+    assert (stopped.returncode, "has not been healthy" in stopped.stderr) == (1, True)
+    cluster.node("h1", "volume", "schedule", "--every", "1m")
+    try:
+        eventually(
+            lambda: "schedule_data: snapshot" in cluster.node("h1", "volume", "tasks"),
+            "it is backed up",
+            timeout=150,
+            step=2,
+        )
+    finally:
+        cluster.node("h1", "volume", "schedule", "--every", "never")
+    assert cluster.find(database.name)["startedAt"] == started
+    assert "no errors" in cluster.node("h1", "volume", "repository", "check", timeout=200)
+    assert "gets the files" in cluster.node("h1", "volume", "restore", "schedule_data", "--dry-run")
+
+
 def test_backup_under_load_disturbs_nothing_and_restores_to_a_sound_database(
     cluster: Cluster, database: Database
 ) -> None:
