@@ -17,13 +17,13 @@ from node.cli.commands.containers import check_name_unused
 from node.cli.commands.execs import attach_stdio
 from node.cli.completing import complete_names
 from node.cli.ending import exit_on_signals
-from node.cli.errors import CliError, Interrupted
+from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.finding import containers_of
 from node.cli.following import PollResult, follow
 from node.cli.inputs import check_name, launch_config, launch_options, read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import REMOVAL_STATES, NamedRow
-from node.cli.options import connection_options
+from node.cli.options import connection_options, timeout_option
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession, pass_session
 
@@ -51,7 +51,7 @@ _SERVICE_ONLY_FIELDS = (
 
 
 def run_options(func: F) -> F:
-    """Add the click options whose values `run_container` takes as keyword arguments."""
+    """Add the click options whose values `run_container` takes as keyword arguments, and --wait-timeout."""
     for option in (
         click.option("--name", help="Container name; default: a random name."),
         click.option("--entrypoint", metavar="PROGRAM", help="Override the image's entrypoint."),
@@ -59,6 +59,7 @@ def run_options(func: F) -> F:
         click.option("--user", "-u", metavar="USER[:GROUP]", help="User that runs the command."),
         click.option("--detach", "-d", is_flag=True, help="Run the container in the background, and print its name."),
         click.option("--rm", "removes", is_flag=True, help="Remove the container when it exits."),
+        timeout_option(math.inf, "How long to wait for the container to start"),
     ):
         func = option(func)
     return func
@@ -149,6 +150,8 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
             is_detached = True
             click.echo(name)
             return 0
+    except NotConverged as timeout:
+        raise CliError(f"{name} has not started in time, and is removed", timeout.why, "see `node problems`") from None
     except (KeyboardInterrupt, Interrupted):
         raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
     finally:

@@ -26,7 +26,7 @@ from tests.node.cli.test_client import LOST_RESPONSES, Time, answering
 from tests.node.cli.test_help import COMMANDS
 from tests.node.state.tables.test_volume_backups import with_database
 
-ALWAYS_WAIT = ("compose", "leave")
+ALWAYS_WAIT = ("compose", "leave", "run")
 """These commands take further steps after a wait, so they have no --no-wait."""
 NEVER_COMPLETE = (
     "service scale shop/db=0",
@@ -150,3 +150,9 @@ def test_node_that_is_lost_during_the_wait_does_not_hide_that_the_change_was_acc
         follow(ApiSession(Settings(), {}), lambda: PollResult(client.get("/v1"), True), "the drain", "see `node ps`")
     assert (caught.value.exit_code, caught.value.try_) == (NOT_CONVERGED, "the drain continues: see `node ps`")
     assert "nothing was changed" not in str(caught.value.lines())
+
+
+def test_one_off_container_that_does_not_start_in_time_is_removed(stalled: Typed, served: Served) -> None:
+    result = stalled("run", "--name", "job", "--wait-timeout", "0", "alpine")
+    assert (result.code, "job has not started in time" in result.err) == (1, True)
+    assert [row.desired for row in served.replica.state.containers.values() if row.name == "job"] == ["removed"]
