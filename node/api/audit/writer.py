@@ -70,7 +70,7 @@ class Backlog:
     def __init__(self) -> None:
         self._entries: deque[AuditEntry] = deque()
         self._since = inf
-        """When the oldest waiting entry was added."""
+        """When the backlog last ceased to be empty."""
         self._refused = RefusalCounter(MAX_REFUSED)
         self._anonymous_refused = RefusalCounter(MAX_ANONYMOUS_REFUSED)
         self._refused_at = -inf
@@ -106,7 +106,7 @@ class Backlog:
     def take(self, now: float) -> tuple[AuditEntry, ...]:
         """Return the entries to write now, and remove them from the backlog."""
         taken = [self._entries.popleft() for _ in range(min(MAX_BATCH, len(self._entries)))]
-        self._since = now if self._entries else inf
+        self._since = self._since if self._entries else inf
         if self._lost and not self._entries:
             self._latest += 1
             taken.append(AuditEntry(created=self._latest, event="audit.lost", times=self._lost))
@@ -178,4 +178,5 @@ class AuditWriter:
                 continue
             except RefusedError as refused:
                 log.error("%d entries are missing in the audit log: %s", len(self._sending), refused)
+                self._backlog.lose(sum(each.times for each in self._sending))
             self._sending, self._attempts = (), 0

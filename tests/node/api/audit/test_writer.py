@@ -177,3 +177,21 @@ def test_strangers_from_everywhere_are_a_few_entries() -> None:
     strangers = [each for each in taken if each.code == 401]
     assert (len(strangers), sum(each.times for each in strangers)) == (MAX_ANONYMOUS_REFUSED + 1, 5000)
     assert len(taken) - len(strangers) == MAX_REFUSED + 1
+
+
+async def test_flush_writes_the_entries_beyond_the_last_full_batch(autojump_clock: MockClock) -> None:
+    replica = FakeReplica()
+    audit_writer = AuditWriter(ME, replica)
+    for _ in range(MAX_BATCH + 5):
+        audit_writer.note(entry())
+    await audit_writer.flush()
+    assert len(rows(replica)) == MAX_BATCH + 5
+
+
+async def test_batch_that_the_state_refuses_is_counted_as_lost(autojump_clock: MockClock) -> None:
+    replica = FakeReplica()
+    audit_writer = AuditWriter(ME, replica)
+    for event in ("x" * (MAX_WORD + 1), "later"):
+        audit_writer.note(entry(event=event))
+        await audit_writer.flush()
+    assert [row.event for row in rows(replica)] == ["later", "audit.lost"]
