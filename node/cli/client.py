@@ -44,7 +44,8 @@ Json = dict[str, Any]
 
 TIMEOUT = 30.0
 JOIN_TIMEOUT = 10.0
-CONNECT_TIMEOUT = 5.0
+CONNECT_TIMEOUT = 10.0
+SOCKET_PROBE_TIMEOUT = 5.0
 RETRY_SECONDS = 8.0
 """How long to retry if a node answers with Retry-After."""
 MAX_JOIN_INFO = 256 * 1024
@@ -125,7 +126,7 @@ class Client:
         self._http = httpx.Client(
             base_url=target.base,
             auth=auth,
-            timeout=httpx.Timeout(TIMEOUT, connect=10.0),
+            timeout=httpx.Timeout(TIMEOUT, connect=CONNECT_TIMEOUT),
             transport=httpx.HTTPTransport(verify=tls_context(target), uds=target.socket),
             headers=sent,
             follow_redirects=False,
@@ -213,7 +214,7 @@ class Client:
         self, method: str, path: str, content: bytes | None, params: Mapping[str, str] | None, timeout: float | None
     ) -> httpx.Response:
         headers = {} if content is None else {"Content-Type": "application/json"}
-        span = httpx.USE_CLIENT_DEFAULT if timeout is None else httpx.Timeout(timeout, connect=10.0)
+        span = httpx.USE_CLIENT_DEFAULT if timeout is None else httpx.Timeout(timeout, connect=CONNECT_TIMEOUT)
         try:
             return self._http.request(
                 method, path, content=content, params=params or None, headers=headers, timeout=span
@@ -334,7 +335,7 @@ def _check_socket(path: str) -> None:
     """Check that something listens on the socket; httpcore leaks connections that fail."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
-            connection.settimeout(CONNECT_TIMEOUT)
+            connection.settimeout(SOCKET_PROBE_TIMEOUT)
             connection.connect(path)
     except OSError as error:
         raise _no_daemon([error], error, path) from None

@@ -35,7 +35,7 @@ ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "err
 - `pulling`: the host is getting the container's image.
 - `created`, `running`, `exited`: the container exists, and has this status in Docker.
 - `error`: the host has failed to create the container, or to start it for the first time.
-- `gone`: the container was to be removed, and the host has removed it, or failed repeatedly after it had stopped.
+- `gone`: the container was to be removed, and the host has removed it, or has stopped it and failed to remove it.
 """
 
 
@@ -107,6 +107,7 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     number: int | None = None
     """Its slot in the service, from 1; None for a stand-alone container."""
     create_index: int = 0
+    """A counter of its service that grows with each new container; 0 for a stand-alone container."""
     deployment_unit: str = ""
     """The uuid of the unit's primary: a service's container and its sidekicks are one unit."""
     sidekick: str = ""
@@ -137,7 +138,7 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     was_unhealthy: bool = False
     """Whether it was unhealthy when it was to be removed: the next container of its slot prefers another host."""
     job_stop: JobStop = ""
-    """Set while it is stopped and is not to run again: node.state.jobs."""
+    """Why this job is stopped (node.state.jobs.kind_of_stop); empty if it is not a stopped job."""
     completions: int = 0
     """How often it has ended by itself with 0 soon after its start, as a job does."""
     first_started: int | None = None

@@ -111,7 +111,7 @@ class AddImage(_Record, frozen=True, tag="add image"):
 
 
 class SendImage(_Record, frozen=True, tag="send image"):
-    """Send the archive of a local image, to a host of the same environment."""
+    """Ask the serving host to stream back the archive of a local image. The requester must share its environment."""
 
     reference: str
 

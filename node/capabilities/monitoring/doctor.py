@@ -87,7 +87,7 @@ PROBE = Rpc(Kind.PROBE, msgpack_codec(ProbeRequest), msgpack_codec(ProbeReply), 
 PROBE_BRIDGE = Rpc(Kind.PROBE_BRIDGE, EMPTY, msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
 """The RPC that asks a host to probe the caller's container bridge.
 
-The reply always includes advice about the replying host's firewall, even if the probe succeeds. The caller needs that
+If the probe could run, the reply has advice about the replying host's firewall, even on success. The caller needs that
 advice if its own probe, in the opposite direction, then fails.
 """
 

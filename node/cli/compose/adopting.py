@@ -107,7 +107,11 @@ def _data_left_behind(container: ComposeContainer) -> Iterator[tuple[str, str]]:
 
 
 def take_over(deployment: Deployment, containers: Sequence[ComposeContainer]) -> None:
-    """Stop the result of `find_adoptable` for good. Call this when the stack's services exist, before they start."""
+    """Stop Docker Compose's `containers`, disable their restart policy, and replace the stack's that fail to start.
+
+    Call this when the stack's services exist, before they start. Raises CliError, without having changed anything, if
+    the cluster would use other volumes than those of `containers`.
+    """
     stack, report, session = deployment.stack, deployment.report, deployment.stack.session
     _check_volume_homes(session, containers)
     way_back = f"`node compose stop`, then `docker compose up -d --force-recreate` on {containers[0].host['name']}"

@@ -50,7 +50,10 @@ def _pairs(labels: Mapping[str, str], key: str) -> set[str]:
 
 
 def split_rule(value: str, own: str) -> tuple[str, ...]:
-    """Return a rule's entries in lower case. `own` is the `stack/service` for `${stack_name}` and `${service_name}`."""
+    """Split the comma-separated `value` of a rule into unique lower-case entries.
+
+    `${stack_name}` and `${service_name}` are filled in from `own`, a lower-case path such as `shop/web`.
+    """
     stack, _, service = own.partition("/")
     value = value.lower().replace("${stack_name}", stack).replace("${service_name}", service)
     return tuple(dict.fromkeys(_entries(value)))

@@ -1,8 +1,8 @@
 """Command handler for the audit log: validation of new entries and eviction of old rows.
 
-The log's capacity is divided fairly among *shares*; a share is the rows of one account in one environment. An account
-that floods the log loses its own oldest rows and cannot evict those of others. Age is the order of arrival, regardless
-of timestamps.
+The log's capacity is divided fairly among *shares*; the largest shares lose their oldest rows first. A share is one
+account's successful requests in one environment, or its logins and logouts. Failed requests form two common shares, of
+authenticated and of unknown callers. Age is the order of arrival, regardless of timestamps.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,9 +16,9 @@ LOGIN, LOGOUT, JOIN, LEAVE = "account.login", "account.logout", "host.join", "ho
 """Names of the audit events that do not correspond to an operation on an API resource."""
 MAX_ROWS = 2000
 MAX_REFUSED = 400
-"""How many of the rows may be refusals, so that an attacker cannot flood the log to hide an action."""
+"""Most rows for failed requests of authenticated callers, so that a flood of them cannot hide an action."""
 MAX_UNAUTHENTICATED = 200
-"""How many of the rows may come from unknown callers."""
+"""Most rows for failed requests of unknown callers, in addition to MAX_REFUSED."""
 MAX_CLOCK_SKEW_MS = 86_400_000
 """An entry's timestamp is replaced by the leader's time if the two differ by more than this."""
 MAX_TEXT = 2048

@@ -248,7 +248,7 @@ def report_alarms(txn: Txn, command: ReportAlarms) -> Done:
 
 @handles(NoteOnsets)
 def note_onsets(txn: Txn, command: NoteOnsets) -> Done:
-    """Store when each current problem began, keeping the times that are already recorded."""
+    """Replace the list of current problems; those that are already recorded keep their start time."""
     if len(command.onsets) > MAX_ONSETS or any(len(key) > MAX_PROBLEM_KEY for key in command.onsets):
         raise RefusedError("MaxLimitExceeded", f"{MAX_ONSETS} short keys are the most", "onsets")
     onsets = {key: txn.cluster.onsets.get(key, min(at, txn.at)) for key, at in sorted(command.onsets.items())}
@@ -362,7 +362,10 @@ def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str
 
 @handles(RecordVolumeHomes)
 def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
-    """Add a volume that was created outside the cluster to its hosts' lists, unless it has got a home meanwhile."""
+    """Record in `Host.volumes` that these hosts have a volume that was created outside the cluster.
+
+    Does nothing if the cluster already knows where the volume is. Outdated and incomplete copies are skipped.
+    """
     name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
     if not 0 < len(name) <= MAX_NAME or is_folder(name) or len({row.environment_id for row in rows}) != 1:
         raise RefusedError("InvalidOption", "expected the name of a volume, and hosts of one environment")

@@ -30,6 +30,7 @@ def create_api_key(txn: Txn, command: CreateApiKey) -> Done:
 
 @handles(UpdateApiKey)
 def update_api_key(txn: Txn, command: UpdateApiKey) -> Done:
+    """Change a key's name, description or state; None keeps a field. The state `removed` removes the key for good."""
     row = txn.table(ApiKey).get(command.id)
     if row is None or row.removed is not None:
         raise RefusedError("Not Found", f"there is no API key 1c{command.id}")

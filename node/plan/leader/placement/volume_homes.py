@@ -122,10 +122,11 @@ class VolumeHomes:
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
     ) -> tuple[Filter, ...]:
-        """Return the filters that restrict a new unit to the homes of its volumes.
+        """Return the hard filters that a new unit's volumes impose; none if the unit requests a host.
 
         If some homes of a volume have no container of the service `service_id`, the unit must go to one of those homes.
-        Pass `in_place` to lift that rule for a unit that replaces another unit on the same host.
+        Pass `in_place` to lift that rule for a unit that replaces another unit on the same host. Otherwise a volume
+        with a single home pins the unit there. If each container keeps its own data, the unit avoids the homes instead.
         """
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
@@ -169,7 +170,8 @@ class VolumeHomes:
     def stack_preference(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
         """Return a soft filter that steers a service's new volumes to the home of another volume of its stack.
 
-        A stack with data on two hosts fails with either of them. Data per host neither follows nor attracts volumes.
+        A stack with data on two hosts fails with either of them. Services whose containers each keep their own data
+        get no such filter, and their volumes are ignored when others are placed.
         """
         names = self._names(launches)
         if service_id is None or not names or any(map(self._homes, names)) or self._spreads(launches, service_id):
