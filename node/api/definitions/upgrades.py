@@ -118,7 +118,7 @@ def _kept_builds(row: Service, number: int | None, sent: Collection[str]) -> dic
         return {image: build for image, build in row.builds.items() if image not in sent}
     version = version_numbered(row, number)
     if version is None:
-        message = f"service {row.name} has no version {number}: see `node service history`"
+        message = f"service {row.name} has no version {number}: see `node service history 1s{row.id}`"
         raise ApiError("InvalidReference", message, field="digestsOfVersion")
     return version.builds
 

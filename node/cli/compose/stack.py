@@ -113,7 +113,7 @@ class RemoteStack:
                 return CliError(f"Failed to find service to link to: {name}", try_=try_)
             case "no upgrade":
                 why = f"none of these services of stack {self.name} has an upgrade that is not confirmed"
-                try_ = "`node service history` lists what a service ran before"
+                try_ = f"`node service history {self.name}/SERVICE` lists what a service ran before"
                 return CliError("Action [rollback] not available", why, try_)
             case "removing":
                 try_ = "run this again when `node service ls` lacks it"
