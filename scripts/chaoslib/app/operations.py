@@ -20,6 +20,8 @@ SCALES = {"web": 2, "db": 1, "uploads": 1}
 """The scale of each service in the compose file."""
 _DISRUPTIVE = frozenset({"backup", "deploy", "drain", "move", "outage", "restore", "scale"})
 """The activities that may stop a container, and so undo what another command has just achieved."""
+_DISRUPTIVE_FOR = {"web": _DISRUPTIVE, "uploads": _DISRUPTIVE, "db": _DISRUPTIVE - {"deploy"}}
+"""Those activities by service.  No release changes the database's container."""
 
 
 @dataclass(slots=True)
@@ -68,7 +70,7 @@ class Operator:
             noted.ended_at = time.monotonic()
 
     def expect(
-        self, result: CommandResult, holds: Callable[[], object], claim: str, undone_by: Collection[str] = _DISRUPTIVE
+        self, result: CommandResult, holds: Callable[[], object], claim: str, undone_by: Collection[str]
     ) -> None:
         """Report a finding if a command exited with 0 and its `claim` does not hold now.
 
@@ -125,7 +127,12 @@ class Operator:
     def _scale(self, service: str, count: int) -> None:
         with self.activity("scale"):
             result = self.terminal.run(f"service scale shop/{service}={count} {WAIT}")
-            self.expect(result, lambda: len(self.world.running(service)) == count, f"{count} containers run")
+            self.expect(
+                result,
+                lambda: len(self.world.running(service)) == count,
+                f"{count} containers run",
+                _DISRUPTIVE_FOR[service],
+            )
 
     def _back_up_any(self, rng: Random) -> None:
         self.back_up(rng.choice(("shop/db", "shop")), rng.choice(("", "paused", "stopped", "live")))
@@ -148,7 +155,8 @@ class Operator:
         with self.activity("restore"):
             known = {row["id"] for row in self._restore_tasks()}
             result = self.terminal.run(line)
-            self.expect(result, lambda: self.world.running("db") or DATA_VOLUME not in result.output, "db runs")
+            if DATA_VOLUME in result.output:
+                self.expect(result, lambda: self.world.running("db"), "the database runs", _DISRUPTIVE_FOR["db"])
             if result.status != 0:
                 eventually(self._restores_are_over, "the restore ends", timeout=COMMAND_TIMEOUT)
             has_run = result.status == 0 or any(row["id"] not in known for row in self._restore_tasks())
@@ -172,7 +180,10 @@ class Operator:
         target, was_running = others[int(place * len(others))], len(others) < len(self.world.hosts)
         with self.activity("move"):
             result = self.terminal.run_insisting(f"volume move {volume} {target} --yes")
-            self.expect(result, lambda: homes() == [target] or not was_running, f"its service runs on {target}")
+            if was_running:
+                self.expect(
+                    result, lambda: homes() == [target], f"it runs on {target}", _DISRUPTIVE_FOR[VOLUMES[volume]]
+                )
 
     def _drain(self, rng: Random) -> None:
         host, with_data = rng.choice(self.world.hosts), rng.random() < 0.6
