@@ -120,17 +120,15 @@ def check_no_twin(txn: Txn, environment_id: int, launch: LaunchConfig) -> None:
     """
     sources = sources_of(launch)
     name = next((each for each in local_data(launch) if sources.get(each)), None)
-    if txn.feature_level < 5 or name is None or launch.labels.get(VOLUMES_LABEL) in (SHARED, PER_HOST):
+    if txn.feature_level < 5 or name is None or launch.labels.get(VOLUMES_LABEL) == SHARED:
         return
-    homes = txn.allocations.volumes.get((environment_id, name), {})
-    if len(homes) != 1 or launch.requested_host_id not in (None, *homes):
-        return
-    rows, program = txn.allocations.rows_on_host[next(iter(homes))].values(), _program(launch)
-    servers = (
-        row for row in rows if row.desired == "running" and _program(row.launch) == program and not has_ended(row)
-    )
-    twins = [row for row in servers if row.launch.data_volumes == launch.data_volumes]
-    if len(twins) == 1 and twins[0].launch.labels.get(VOLUMES_LABEL) != SHARED:
-        danger = f"{twins[0].title} runs the same program on {name}, and a second server corrupts a database"
-        advice = f"use another volume or command, stop that one first, or add the label {VOLUMES_LABEL}={SHARED}"
-        raise RefusedError("InvalidOption", f"{danger}: {advice}", "dataVolumes")
+    host_id = launch.requested_host_id or min(txn.allocations.volumes.get((environment_id, name), ()), default=0)
+    rows, program = txn.allocations.rows_on_host.get(host_id, {}).values(), _program(launch)
+    # A stopped container counts too, because nothing would keep it from starting again.
+    alike = (row for row in rows if row.desired != "removed" and _program(row.launch) == program and not has_ended(row))
+    twins = {row.title: row.launch for row in alike if sources_of(row.launch).get(name)}
+    if len(twins) == 1 and twins[title := min(twins)].labels.get(VOLUMES_LABEL) != SHARED:
+        danger = f"{title} runs the same program on {name}, and a second server corrupts a database"
+        advice = "use another volume, or first remove that container with its service, which keeps the volume"
+        label = f"if the program supports several writers, add the label {VOLUMES_LABEL}={SHARED}"
+        raise RefusedError("InvalidOption", f"{danger}: {advice}; {label}", "dataVolumes")

@@ -139,11 +139,17 @@ def twins(**fields: Any) -> list[c.SingleCommand]:
     ]
 
 
-@pytest.mark.parametrize("command", twins())
-def test_twin_of_a_server_is_refused_while_that_runs(command: c.SingleCommand) -> None:
+@pytest.mark.parametrize("command", [*twins(), *twins(data_volumes=("db:/data:rw",)), *twins(labels=PER_HOST)])
+def test_twin_of_a_server_is_refused_while_that_exists(command: c.SingleCommand) -> None:
     state = settled(database(**WRITERS[0]))
     assert "shop_db_1 runs the same program on db" in refusal(state, command)
-    done(settled(scaled(state, 0)), command)
+    assert "the same program" in refusal(settled(done(state, c.DeactivateService(id=1))), command)
+    done(settled(done(state, c.RemoveService(id=1))), command)
+
+
+def test_twin_of_one_server_with_data_per_host_is_refused() -> None:
+    state = settled(database(scale=3, launch=launch(data_volumes=DATA, labels=PER_HOST)))
+    assert "shop_db_2 runs the same program" in refusal(state, twins(requested_host_id=2)[0])
 
 
 @pytest.mark.parametrize(
