@@ -150,6 +150,20 @@ def test_backup_under_load_disturbs_nothing_and_restores_to_a_sound_database(
     assert ("for a backup" in history, "for a restore" in history, "exited" in history) == (True, True, False)
 
 
+def test_two_volumes_of_a_database_are_restored_together(cluster: Cluster, database: Database) -> None:
+    options = ["-v", "two_data:/var/lib/postgresql/data", "-v", "two_log:/var/lib/postgresql", "-e", "PGUSER=postgres"]
+    options += ["-e", "POSTGRES_HOST_AUTH_METHOD=trust", "-e", "POSTGRES_INITDB_ARGS=--waldir=/var/lib/postgresql/wal"]
+    cluster.node("h1", "service", "create", "two/db", "postgres:17-alpine", "--create-stack", *options)
+    database.wait_ready(home := database.home())
+    database.sql(home, "CREATE TABLE rows AS SELECT 1")
+    cluster.node("h1", "volume", "backup", "two/db", timeout=300)
+    database.sql(home, "INSERT INTO rows VALUES (2); CHECKPOINT")
+    cluster.node("h1", "volume", "backup", "two_data", timeout=300)
+    assert "two_log is restored" in cluster.node("h1", "volume", "restore", "two_data", "--yes", timeout=300)
+    database.wait_ready(home)
+    assert database.sql(home, "SELECT count(*) FROM rows") == "1"
+
+
 def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, database: Database) -> None:
     database.deploy().check_returncode()
     lab, old = cluster.lab, database.home()

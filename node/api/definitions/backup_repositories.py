@@ -111,6 +111,7 @@ def _volume_values(state: State, found: HostVolume) -> Values:
     users += (row.title for row in found.writers if row.service_id is None)
     is_shared = is_within(found.volume.name, shared_folders(state.settings))
     where = {"hostId": format_id("host", found.host.id), "host": found.host.name, "isShared": is_shared}
+    where["consistencyGroup"] = found.consistency_group
     return {"volume": found.volume.title, "name": found.volume.name, **where, "users": sorted(set(users))}
 
 
@@ -173,8 +174,8 @@ SNAPSHOT_LIST_INPUT = Definition(
     acl={"admin": "c", "project": "c"},
 )
 _SNAPSHOTS = (
-    f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`, and "
-    "`isTorn` if its backup has not finished"
+    f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`, the "
+    "id of its `backup`, and `isTorn` if its backup has not finished"
 )
 SNAPSHOT_LIST = Definition(
     id="snapshotList",
@@ -186,7 +187,7 @@ SNAPSHOT_LIST = Definition(
 )
 _VOLUMES = (
     "the volumes that can be backed up: `volume` (the name in snapshots), `name` (the name in Docker), `hostId`, "
-    "`host`, `isShared`, `users`"
+    "`host`, `isShared`, `users`, and a `consistencyGroup` that volumes with the same writers share"
 )
 BACKUP_VOLUME_LIST = Definition(
     id="backupVolumeList",

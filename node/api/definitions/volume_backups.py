@@ -1,6 +1,6 @@
 """The API resource `volumeTask`: one backup, restore or repository check, which a host carries out."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import get_args
 
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from node.capabilities.volumes.plan.backups import HostVolume, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
+from node.runtime.checkpoints import with_checkpoints
 from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
@@ -36,6 +37,7 @@ def _values(call: Call, row: VolumeTask) -> Values:
         "deadHostId": format_id("host", row.dead_host_id or None),
         "finished": row.finished,
         "hostId": format_id("host", row.host_id),
+        "isPartial": None,
         "isScheduled": bool(row.keep),
         "loseData": None,
         "mode": row.mode,
@@ -91,12 +93,24 @@ def _with_consistency(
     return replace(command, mode=data.get("mode") or mode, command=pre_command, container_id=row.id if row else 0)
 
 
+async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[str]) -> None:
+    """Raise ApiError if a restore of `titles` would leave out a volume of their consistency groups."""
+    groups = {each.volume.title: each.consistency_group async for each in with_checkpoints(volumes)}
+    restored = {groups[title] for title in titles if title in groups}
+    if left := [title for title, group in groups.items() if group in restored and title not in titles]:
+        danger = f"the same containers write to {left[0]}, and volumes of different times corrupt a database"
+        raise ApiError("Conflict", f"{danger}: restore them together, or confirm this", field="isPartial")
+
+
 def _create(call: Call, data: Input) -> Creation:
     environment_id = environment_for_new(call)
 
     async def look_up(access: Access) -> AnyCommand:
         titles = dict.fromkeys(data["volumes"])
-        known = [each for each in await find_volumes(call, environment_id) if each.volume.title in titles]
+        everything = await find_volumes(call, environment_id)
+        known = [each for each in everything if each.volume.title in titles]
+        if data["operation"] == "restore" and not (data.get("deadHostId") or data.get("isPartial")):
+            await _check_whole_groups([each for each in everything if each.host.id == data["hostId"]], titles)
         command = CreateVolumeTask(
             uuid=call.new_uuid(),
             environment_id=environment_id,
@@ -132,6 +146,11 @@ VOLUME_TASK = Definition(
         ),
         "finished": define("date", NULLABLE),
         "hostId": define("reference[host]", CREATE | REQUIRED),
+        "isPartial": define(
+            "boolean",
+            CREATE | NULLABLE,
+            description="whether a restore may leave out other volumes to which the same containers write",
+        ),
         "isScheduled": define("boolean", description="whether a backup schedule, and not a user, created the task"),
         "loseData": define(
             "boolean",

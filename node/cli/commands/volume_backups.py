@@ -5,7 +5,7 @@ Hosts run the tasks, so these commands can be interrupted at any time.
 
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
@@ -48,9 +48,18 @@ def _describe_snapshot(snapshot: Json) -> str:
     return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}{warning}"
 
 
-def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
+def _consistency_group(known: Sequence[Json], volume: Json) -> list[Json]:
+    """Return `volume` and the others to which the same containers write, such as a database's data and its log."""
+    key = volume.get("consistencyGroup")
+    return [each for each in known if each["consistencyGroup"] == key] if key else [volume]
+
+
+def _latest(
+    snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str, *, alone: bool = False
+) -> Json | None:
     """Return a volume's latest snapshot, preferring those of this environment.
 
+    Unless the volume is restored `alone`, backups of its whole consistency group are preferred to later ones of a part.
     If several hosts have a volume of this name, only snapshots from the same host count. Torn ones never do: their
     backup has not finished.
     """
@@ -58,7 +67,24 @@ def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, envi
     title, host = volume["volume"], volume["host"]
     is_per_host = sum(each["volume"] == title for each in known) > 1
     own = [each for each in snapshots if each["volume"] == title and (each["host"] == host or not is_per_host)]
-    return max(own, key=lambda each: (each["environment"] == environment, each["time"]), default=None)
+    saved = {(each.get("backup"), each["volume"]) for each in snapshots}
+    group = [volume] if alone else _consistency_group(known, volume)
+
+    def rank(snapshot: Json) -> tuple[bool, bool, int]:
+        is_whole = all((snapshot.get("backup"), each["volume"]) in saved for each in group)
+        return snapshot["environment"] == environment, is_whole, snapshot["time"]
+
+    return max(own, key=rank, default=None)
+
+
+def _mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
+    """Return a warning if the `chosen` snapshots, by volume, do not restore a consistency group from one backup."""
+    for volume in known:
+        titles = [each["volume"] for each in _consistency_group(known, volume)]
+        backups = {chosen[title].get("backup") or title if title in chosen else None for title in titles}
+        if len(backups) > 1:
+            return [f"{', '.join(titles)} may not be of the same instant, which corrupts a database that spans them"]
+    return []
 
 
 def pick_rescue_snapshot(
@@ -68,7 +94,7 @@ def pick_rescue_snapshot(
 
     Only snapshots taken in the environment with the uuid `environment` count, since a volume of the same name elsewhere
     holds other data. `known` lists all volumes of the environment: if several hosts have one of this name, only
-    snapshots from the volume's own host count.
+    snapshots from the volume's own host count. Backups of the volume's whole consistency group are preferred.
     """
     return _latest([each for each in snapshots if each["environment"] == environment], known, volume, environment)
 
@@ -157,10 +183,10 @@ def snapshots(session: ApiSession, volume: str | None) -> None:
 
 
 def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | None) -> Json:
-    """Return the one volume that a restore replaces, or makes."""
+    """Return the volume that a restore replaces or creates; for a service, the first of its consistency group."""
     row = session.find("host", host).row if host else None
     found = [each for each in _matching(known, text) if row is None or each["hostId"] == row["id"]]
-    if len(found) > 1:
+    if found and any(each not in _consistency_group(known, found[0]) for each in found):
         names = ", ".join(f"{each['host']}:{each['volume']}" for each in found[:10])
         raise CliError(f"{clean(text)} matches several volumes", clean(names), "name one of them")
     if found:
@@ -172,13 +198,38 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
     return {"volume": text, "hostId": row["id"], "host": row.get("name") or row["hostname"], "users": []}
 
 
+def pick_snapshots(
+    snapshots: Sequence[Json], known: Sequence[Json], group: Sequence[Json], wanted: str | None, environment: str
+) -> dict[str, Json]:
+    """Return the snapshot from which to restore each volume of `group`, by volume; raise CliError if one has none.
+
+    `wanted` is the start of a snapshot's id, or None for the latest backup. A single volume gets that snapshot, even if
+    it is of another volume. Several volumes get their own snapshots of the same backup.
+    """
+    if wanted:
+        fitting = [each for each in snapshots if each["id"].startswith(wanted)]
+        if len(fitting) == len(group) == 1:
+            return {group[0]["volume"]: fitting[0]}
+        backup = fitting[0].get("backup") if len(fitting) == 1 else None
+        snapshots = [each for each in snapshots if backup and each.get("backup") == backup]
+    chosen = {}
+    for volume in group:
+        if (found := _latest(snapshots, known, volume, environment, alone=len(group) == 1)) is None:
+            advice = "; to restore a volume without the others, stop its service and add --only" if group[1:] else ""
+            what = f"there is no such backup of {clean(volume['volume'])}"
+            raise CliError(what, None, f"see `node volume snapshots`{advice}")
+        chosen[volume["volume"]] = found
+    return chosen
+
+
 @click.command(
     "restore",
     cls=CliCommand,
-    examples=("node volume restore shop_db", "node volume restore copy_of_db --snapshot 4f2a9c1e --host h2"),
+    examples=("node volume restore shop/db", "node volume restore copy_of_db --snapshot 4f2a9c1e --host h2"),
 )
 @click.argument("volume")
 @click.option("--snapshot", help="Id of the backup, which may be of another volume; default: the latest of VOLUME.")
+@click.option("--only", is_flag=True, help="Leave the other volumes of its containers as they are.")
 @click.option("--host", help="Target host; required if no host or several hosts have VOLUME.")
 @_dry_run
 @_yes
@@ -186,32 +237,33 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
 @output_options()
 @connection_options()
 @pass_session
-def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | None, dry_run: bool, yes: bool) -> None:
-    """Restore a volume or a folder from a backup. Its current files are kept under another name.
+def restore(
+    session: ApiSession, /, volume: str, snapshot: str | None, host: str | None, only: bool, **how: bool
+) -> None:
+    """Restore a volume, a folder or a service's data from a backup. The current files are kept under another name.
 
-    Its containers run while the backup is fetched, and then restart with the restored files. If the restore fails, they
-    keep the old files.
+    Volumes to which the same containers write are restored together, from one backup. The containers run while that is
+    fetched, and then restart with the restored files. If the restore fails, they keep the old files.
     """
-    repository = find_repository(session)
+    repository, environment = find_repository(session), session.environment["uuid"]
     known = _list_volumes(session, repository)
     target = _target(session, known, volume, host)
-    title, listed = target["volume"], snapshots_in(session, repository, None if snapshot else target["volume"])
-    if snapshot:
-        fitting = [each for each in listed if each["id"].startswith(snapshot)]
-        chosen = fitting[0] if len(fitting) == 1 else None
-    else:
-        chosen = _latest(listed, known, target, session.environment["uuid"])
-    if chosen is None:
-        raise CliError(f"there is no such backup of {clean(title)}", None, "see `node volume snapshots`")
-    lines = [
-        f"{title} on {target['host']} gets the files of {chosen['volume']} from {chosen['host']}, "
-        f"{_describe_snapshot(chosen)}"
-    ]
-    lines += ["That is of ANOTHER environment"] if chosen["environment"] != session.environment["uuid"] else []
-    lines += [f"What it has now is kept as {target.get('name', title)}.before-…"]
+    group = [target] if only else _consistency_group(known, target)
+    if volume in target["users"] and group != _consistency_group(known, target):
+        raise click.UsageError("--only needs the name of a volume")
+    listed = snapshots_in(session, repository, None if snapshot or len(group) > 1 else target["volume"])
+    chosen, lines = pick_snapshots(listed, known, group, snapshot, environment), []
+    for each in group:
+        title, source = each["volume"], chosen[each["volume"]]
+        origin = f"{source['volume']} from {source['host']}, {_describe_snapshot(source)}"
+        lines += [f"{title} on {each['host']} gets the files of {origin}"]
+        lines += ["That is of ANOTHER environment"] if source["environment"] != environment else []
+        lines += [f"What it has now is kept as {each.get('name', title)}.before-…"]
+    lines += _mixed_backups_warning(_consistency_group(known, target), chosen)
     lines += [f"These restart: {', '.join(target['users'])}"] if target["users"] else []
-    body = {"operation": "restore", "hostId": target["hostId"], "volumes": [title], "snapshots": {title: chosen["id"]}}
-    if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):
+    body = {"operation": "restore", "hostId": target["hostId"], "volumes": list(chosen), "isPartial": only}
+    body |= {"snapshots": {title: each["id"] for title, each in chosen.items()}}
+    if _confirm_plan(session, lines, body, **how):
         _run_tasks(session, [body])
         wait_for_services(session, target["users"])
 
@@ -251,7 +303,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     for each in (each for each in known if each["hostId"] == dead.id and not each["isShared"]):
         title = each["volume"]
         if title not in taken and (latest := pick_rescue_snapshot(listed, known, each, session.environment["uuid"])):
-            chosen[title] = latest["id"]
+            chosen[title] = latest
             lines.append(
                 f"{title} comes to {target.names[0]} from {_describe_snapshot(latest)}; what was written since is lost"
             )
@@ -262,6 +314,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     if not chosen or (lost and not lose_data):
         way = "add --lose-data to give that up" if chosen else "`node host rm --lose-data` gives its data up"
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
+    lines += _mixed_backups_warning([each for each in known if each["hostId"] == dead.id], chosen)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
     lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]
@@ -270,7 +323,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
         "its old data to clients that still reach it"
     ]
     body = {"operation": "restore", "hostId": target.id, "deadHostId": dead.id, "loseData": lose_data}
-    body |= {"volumes": list(chosen), "snapshots": chosen}
+    body |= {"volumes": list(chosen), "snapshots": {title: each["id"] for title, each in chosen.items()}}
     if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):
         stranded = {row["serviceId"] for row in session.list("container") if row["hostId"] == dead.id}
         _run_tasks(session, [body])

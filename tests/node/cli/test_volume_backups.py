@@ -1,6 +1,9 @@
 """Which snapshot a rescue takes, and which volumes a backup takes together."""
 
-from node.cli.commands.volume_backups import group_for_backup, pick_rescue_snapshot
+import pytest
+
+from node.cli.commands.volume_backups import group_for_backup, pick_rescue_snapshot, pick_snapshots
+from node.cli.errors import CliError
 
 DB = {"volume": "db", "host": "h2"}
 
@@ -18,3 +21,23 @@ def test_a_stack_is_backed_up_service_by_service_and_each_volume_once() -> None:
     known = [{**DB, "hostId": "1h2", "volume": name, "name": name, "users": own.split()} for name, own in users.items()]
     groups = group_for_backup(known, ["shop"])
     assert [{name for _, name in each} for each in groups] == [{"data", "wal", "old"}, {"up"}]
+
+
+GROUP = [{"volume": name, "host": "h1", "consistencyGroup": "db"} for name in ("data", "log")]
+SNAPSHOTS = [
+    {"id": f"{name}{at}", "volume": name, "backup": str(at), "time": at, "host": "h1", "environment": "ours"}
+    for name, at in (("data", 1), ("log", 1), ("data", 2), ("log", 2), ("data", 3))
+]
+
+
+@pytest.mark.parametrize(
+    ("size", "wanted", "ids"), [(2, None, ["data2", "log2"]), (2, "log1", ["data1", "log1"]), (1, None, ["data3"])]
+)
+def test_volumes_of_one_container_are_restored_from_one_backup(size: int, wanted: str | None, ids: list[str]) -> None:
+    assert [each["id"] for each in pick_snapshots(SNAPSHOTS, GROUP, GROUP[:size], wanted, "ours").values()] == ids
+
+
+def test_backup_of_a_part_serves_neither_a_restore_nor_a_rescue_of_the_whole() -> None:
+    assert [pick_rescue_snapshot(SNAPSHOTS, GROUP, each, "ours") for each in GROUP] == SNAPSHOTS[2:4]
+    with pytest.raises(CliError, match="no such backup of log"):
+        pick_snapshots(SNAPSHOTS, GROUP, GROUP, "data3", "ours")

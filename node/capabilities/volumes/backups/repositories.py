@@ -135,7 +135,9 @@ def _read_snapshots(printed: bytes, volume: str) -> Sequence[VolumeSnapshot]:
     found, torn = [], uncommitted_backups([tags for _, tags in listed])
     for each, tags in listed:
         if "commits" not in tags and volume in ("", tags.get("volume")):
-            named: dict[str, Any] = {name: tags.get(name, "")[:2048] for name in ("volume", "environment", "mode")}
+            named: dict[str, Any] = {
+                name: tags.get(name, "")[:2048] for name in ("volume", "environment", "mode", "backup")
+            }
             at, is_torn = round(each.time.timestamp() * 1000), tags.get("backup") in torn
             found.append(VolumeSnapshot(id=each.id, time=at, host=each.hostname[:255], is_torn=is_torn, **named))
     return newest_first(found)

@@ -4,6 +4,7 @@ node.state.rules.backups says which settings apply to a container. Times are in 
 """
 
 from collections.abc import Collection, Iterable, Iterator
+from zlib import crc32
 
 import msgspec
 
@@ -40,6 +41,18 @@ class HostVolume(msgspec.Struct, frozen=True):
     volume: TaskVolume
     host: Host
     writers: list[Container]
+
+    @property
+    def consistency_group(self) -> str:
+        """A key that the volumes share to which the same containers write, such as a database's data and its log.
+
+        Such volumes fit together only as they were at one instant, so they are restored together.
+        """
+        volume = self.volume
+        rows = (row for row in self.writers if volume.path or sources_of(row.launch).get(volume.name))
+        if not (owner := ",".join(sorted({row.title for row in rows}))):
+            owner = f"1s{volume.service_id}/{volume.number}" if volume.service_id else f":{volume.title}"
+        return f"{self.host.id}-{crc32(owner.encode()):08x}"
 
 
 def volumes_of_container(state: State, row: Container) -> tuple[TaskVolume, ...]:

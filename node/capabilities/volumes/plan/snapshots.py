@@ -34,6 +34,8 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The uuid of the volume's environment."""
     mode: str
     """What the containers did during the backup: `live` (kept running), `paused` or `stopped`."""
+    backup: str = ""
+    """The id that all snapshots of one backup share; empty for snapshots of release 0.4."""
     is_torn: bool = False
     """Whether the backup has not finished, so that files or the snapshots of its other volumes may be missing."""
 

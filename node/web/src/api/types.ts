@@ -2475,6 +2475,7 @@ export interface VolumeTask extends Resource {
   readonly finished: string | null;
   readonly finishedTS: number | null;
   readonly hostId: string;
+  readonly isPartial: boolean | null;
   readonly isScheduled: boolean;
   readonly kind: string | null;
   readonly loseData: boolean | null;

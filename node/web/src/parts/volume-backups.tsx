@@ -26,6 +26,7 @@ const words = speak(
     paused: "are paused briefly",
     stopped: "are stopped, and started again",
     none: "No snapshots yet.",
+    noCommon: (names: string) => `No backup has all of ${names}. See node volume restore --help.`,
     snapshot: "Snapshot, the newest first",
     restoreVerb: "Restore",
     choose: "Choose a snapshot",
@@ -50,6 +51,7 @@ const words = speak(
     paused: "短暂暂停",
     stopped: "停止，之后重新启动",
     none: "还没有快照。",
+    noCommon: (names: string) => `没有同时包含 ${names} 的备份。请参阅 node volume restore --help。`,
     snapshot: "快照（最新的在前）",
     restoreVerb: "恢复",
     choose: "请选择快照",
@@ -64,8 +66,10 @@ const words = speak(
 );
 
 /** `volume` is what snapshots call it, `name` what Docker does. */
-type Known = Readonly<Record<"volume" | "name" | "hostId" | "host", string> & { users: string[] }>;
-type Snapshot = Readonly<Record<"id" | "host" | "mode" | "environment", string> & { time: number; isTorn: boolean }>;
+type Known = Readonly<Record<"volume" | "name" | "hostId" | "host" | "consistencyGroup", string> & { users: string[] }>;
+type Snapshot = Readonly<
+  Record<"id" | "host" | "mode" | "environment" | "volume" | "backup", string> & { time: number; isTorn: boolean }
+>;
 
 interface Props {
   readonly what: "backUp" | "restore";
@@ -93,11 +97,22 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
       </Dialog>
     );
   }
+  const others =
+    value?.volumes.filter((each) => each !== known && each.consistencyGroup === known.consistencyGroup) ?? [];
   if (what === "restore") {
     const isPerHost = !!value?.volumes.some((each) => each !== known && each.volume === known.volume);
-    return <Restore url={repository.actions["snapshots"]} known={known} isPerHost={isPerHost} onClose={onClose} />;
+    return (
+      <Restore
+        url={repository.actions["snapshots"]}
+        known={known}
+        others={others}
+        isPerHost={isPerHost}
+        onClose={onClose}
+      />
+    );
   }
-  const task = { operation: "backup", hostId: known.hostId, volumes: [known.volume], ...(mode && { mode }) };
+  const volumes = [known, ...others].map((each) => each.volume);
+  const task = { operation: "backup", hostId: known.hostId, volumes, ...(mode && { mode }) };
   const modes = (["live", "paused", "stopped"] as const).map((each) => ({ value: each, label: words[each] }));
   return (
     <Ask title={title} verb={words.verb} onClose={onClose} act={() => post(listUrl("volumetasks"), task)} isWide>
@@ -115,16 +130,24 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
 interface RestoreProps {
   readonly url: string | undefined;
   readonly known: Known;
+  /** The other volumes of the same containers, which are restored from the same backup. */
+  readonly others: readonly Known[];
   /** Whether other hosts have other data under the same name. */
   readonly isPerHost: boolean;
   readonly onClose: () => void;
 }
 
-function Restore({ url, known, isPerHost, onClose }: RestoreProps) {
+function Restore({ url, known, others, isPerHost, onClose }: RestoreProps) {
   const { volume, hostId, host, users } = known;
   const [id, setId] = useState("");
-  const { value, error } = useLoaded<{ snapshots: Snapshot[] }>(url, [], (path) => post(path, { volume }));
-  const all = value?.snapshots ?? [];
+  const { value, error } = useLoaded<{ snapshots: Snapshot[] }>(url, [], (path) =>
+    post(path, others.length > 0 ? {} : { volume }),
+  );
+  const listed = value?.snapshots ?? [];
+  const partnersOf = ({ backup }: Snapshot) =>
+    listed.filter((each) => backup && each.backup === backup && others.some((other) => other.volume === each.volume));
+  const all = listed.filter((each) => each.volume === volume && partnersOf(each).length === others.length);
+  const volumes = [known, ...others].map((each) => each.volume);
   const project = projects.value?.find((each) => each.id === projectId.value);
   const isOurs = (each: Snapshot) => each.environment === project?.uuid;
   const chosen = all.find((each) =>
@@ -138,8 +161,8 @@ function Restore({ url, known, isPerHost, onClose }: RestoreProps) {
     post(listUrl("volumetasks"), {
       operation: "restore",
       hostId,
-      volumes: [volume],
-      snapshots: { [volume]: chosen?.id },
+      volumes,
+      snapshots: chosen && Object.fromEntries([chosen, ...partnersOf(chosen)].map((each) => [each.volume, each.id])),
     });
   const command = [volume, "--snapshot", chosen?.id.slice(0, 8) ?? "", "--host", hostId, "--env", projectId.value];
   return (
@@ -153,7 +176,9 @@ function Restore({ url, known, isPerHost, onClose }: RestoreProps) {
       {...(chosen ? { name: volume } : { why: words.choose })}
     >
       <Problem error={error} />
-      {all.length === 0 && !error && <p>{value ? words.none : common.loading}</p>}
+      {all.length === 0 && !error && (
+        <p>{!value ? common.loading : others.length > 0 ? words.noCommon(volumes.join(", ")) : words.none}</p>
+      )}
       {all.length > 0 && (
         <Choice
           label={words.snapshot}
@@ -164,9 +189,11 @@ function Restore({ url, known, isPerHost, onClose }: RestoreProps) {
       )}
       {chosen && (
         <>
-          <p>
-            {words.replaces(volume, host, formatTime(chosen.time))} {words.kept(known.name)}
-          </p>
+          {[known, ...others].map((each) => (
+            <p key={each.volume}>
+              {words.replaces(each.volume, host, formatTime(chosen.time))} {words.kept(each.name)}
+            </p>
+          ))}
           {users.length > 0 && <p>{words.restarts(users.join(", "))}</p>}
           {chosen.mode === "live" && <p class="problem">{words.isLive}</p>}
           {chosen.isTorn && <p class="problem">{words.isTorn}</p>}

@@ -1,6 +1,11 @@
 """What the API says of the backups of a volume."""
 
+import pytest
+
+from tests.fakes.replica import FakeReplica
+from tests.fakes.states import launch, with_service
 from tests.node.api.client import Client
+from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import HOUR, report, task, with_database
 
 
@@ -13,3 +18,18 @@ async def test_the_last_backup_of_a_volume_is_the_last_one_that_succeeded() -> N
         expected = replica.now if outcome == "done" else expected
         (volume,) = (await Client(replica, is_local=True).get("/v1/volumes")).body["data"]
         assert volume.get("lastBackupTS") == expected
+
+
+@pytest.mark.parametrize(
+    ("volumes", "is_partial", "status"), [(["data"], False, 409), (["data"], True, 201), (["data", "log"], False, 201)]
+)
+async def test_restore_of_a_part_of_a_containers_data_needs_consent(
+    volumes: list[str], is_partial: bool, status: int
+) -> None:
+    mounts = ("data:/data", "log:/log", "db:/other:ro")
+    client = Client(
+        FakeReplica(settled(with_service(with_database().state, "two", launch=launch(data_volumes=mounts)))),
+        is_local=True,
+    )
+    body = {"operation": "restore", "hostId": "1h1", "volumes": volumes, "snapshots": dict.fromkeys(volumes, "a" * 8)}
+    assert (await client.post("/v1/projects/1a5/volumetasks", {**body, "isPartial": is_partial})).status == status
