@@ -127,7 +127,8 @@ class _UpgradeCommand(CliCommand):
     "rollback_after",
     metavar="TIME",
     callback=lambda ctx, param, value: None if value is None else parse_span(value),
-    help="Roll back automatically if new containers are not running and healthy after this time, such as 90s or 5m.",
+    help="Roll back automatically if new containers are not running and healthy after this time, such as 90s or 5m."
+    " Not while one with data runs and has never been healthy, since it may be migrating.",
 )
 @click.option(
     "--monitor",

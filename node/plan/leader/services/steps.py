@@ -252,7 +252,9 @@ def _why_not_restarted(plan: PlanBuilder, row: Container) -> str:
     """Return the end of the message about a container that stays although it is unhealthy; empty for other ones."""
     if container_health(row) != "unhealthy" or not is_still_initializing(row, plan.allocations.unit_of(row)):
         return ""
-    return "; it is not restarted, because it has data and may still be initializing"
+    upgrade = plan.state.services[row.service_id].upgrade if row.service_id else None
+    spared = "neither restarted nor rolled back" if upgrade and upgrade.roll_back_after_ms else "not restarted"
+    return f"; it is {spared}, because it has data and may still be initializing"
 
 
 def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:

@@ -302,6 +302,8 @@ def test_automatic_rollback_spares_only_a_container_that_may_be_initializing_its
     cluster.now += 10 * PATIENCE
     cluster.step(acts=False)
     assert cluster.state.services[1].state == state
+    if reports == [{"health": "unhealthy"}]:
+        assert "neither restarted nor rolled back" in str(cluster.state.services[1].message)
 
 
 def test_container_that_its_host_says_nothing_of_takes_the_upgrade_back() -> None:
