@@ -31,7 +31,7 @@ def test_domain_that_answers_5xx_is_a_problem_until_its_traffic_ends(cluster: Cl
         create = ("service", "create", f"site/{name}", NGINX, "--domain", f"{name}.test:80")
         cluster.node("h1", *create, "--", "sh", "-c", script)
     target = f"--noproxy '*' --resolve $name.test:443:{cluster.lab.address('h2')} https://$name.test"
-    curl = f"curl -sk -o /dev/null -w '%{{http_code}} ' {target}"
+    curl = f"curl -sk --http1.1 -o /dev/null -w '%{{http_code}} ' {target}"
 
     def visit() -> str:
         return cluster.lab.exec("h1", ["sh", "-c", f"for name in good bad mute; do {curl}; done; true"]).stdout
@@ -40,8 +40,7 @@ def test_domain_that_answers_5xx_is_a_problem_until_its_traffic_ends(cluster: Cl
         problems = json.loads(cluster.node("h1", "problems", "--json", check=False))
         return {name for each in problems if each["kind"] == "server-errors" for name in each["affects"]}
 
-    eventually(lambda: visit().startswith("200 500"), "the balancer answers")
-    assert visit() == "200 500 502 "
+    eventually(lambda: visit() == "200 500 502 ", "the balancer answers")
     eventually(lambda: visit() and failing() == {"bad.test", "mute.test"}, "all are listed", step=1)
     eventually(lambda: not failing(), "the problems end", timeout=90, step=2)
 

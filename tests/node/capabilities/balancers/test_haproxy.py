@@ -487,3 +487,10 @@ async def test_backends_count_the_errors_of_targets_and_of_the_balancer_itself()
         assert [await rig.who(f"/sick/{A}", f"{number}.test") for number in (1, 2, 3)] == ["500", "503", "503"]
         counts = {each.service_id: (each.requests, each.errors) for each in (await rig.haproxy.backends()).values()}
         assert counts == {1: (2, 1), 2: (1, 1), 3: (1, 1)}
+
+        async def hang_up(stream: trio.SocketStream) -> None:
+            await stream.receive_some()
+
+        await rig.nursery.start(partial(trio.serve_tcp, hang_up, rig.target_port, host="127.0.0.9"))
+        assert await rig.who("/", "2.test") == "502"
+        assert [each.errors for each in (await rig.haproxy.backends()).values() if each.service_id == 2] == [2]
