@@ -52,5 +52,8 @@ def test_service_moves_with_all_its_rows_and_comes_back_with_a_drain(cluster: Cl
 
     refused = cluster.lab.exec("h1", ["node", "volume", "move", "ledger", home, "--yes"], check=False)
     assert "--overwrite" in refused.stderr
-    cluster.node("h1", "host", "drain", other, "--with-data", "--overwrite", "--yes")
+    drain = ["node", "host", "drain", other, "--with-data", "--overwrite", "--yes"]
+    drained = cluster.lab.exec("h1", drain, check=False)
+    # The other services of this cluster have the label corral.move=no.
+    assert (drained.returncode, f"{other} is not empty" in drained.stderr) == (1, True), drained.stderr
     check_rows(home, count)

@@ -34,7 +34,7 @@ def test_host_that_is_locked_out_does_not_take_the_cluster_for_lost(light: Light
         light.start(first)
     rotate(first, "gossip")
     light.start(second, wait=False)
-    status_says(second, {"removed": "REFUSE", "left out": "ANOTHER CA", "expired": "asks to return"}[why])
+    status_says(second, {"removed": "IS FENCED", "left out": "ANOTHER CA", "expired": "asks to return"}[why])
     says(on(second, "recover", "--dry-run"), 1, "locked out")
     if why == "removed":
         return  # Its log may have its removal, and then it rightly never recovers.

@@ -50,6 +50,7 @@ UNSEEN = {
     "service.skipDependencies": "it counts only for a dependency for which a start or an upgrade waits",
     "volumeTask.command": "it may hold a password",
     "volumeTask.deadHostId": "it names a host that is down, of which there is none",
+    "volumeTask.isPartial": "it only allows the request",
     "volumeTask.loseData": "it only allows the request",
 }
 """Fields that are taken and not shown, or not taken although the schema says so, each with the reason."""
