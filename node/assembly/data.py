@@ -26,7 +26,7 @@ class DataParts:
             host.quiescer,
             base.seal_private,
             self.repositories.cache,
-            is_current=lambda: consensus.is_current,
+            is_current=lambda: consensus.is_current and not base.fence.is_fenced,
             now_ms=consensus.time_ms,
             rng=adapters.rng,
             offload=adapters.offload,

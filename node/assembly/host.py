@@ -92,7 +92,9 @@ class HostParts:
         if adapters.volume_files is None:
             return None
         outside = (adapters.engine, adapters.volume_files, base.folder.path / "quiesced", adapters.offload)
-        return Quiescer(lambda: base.consensus.state, *outside, base.waker("own containers"))
+        return Quiescer(
+            lambda: base.consensus.state, *outside, base.waker("own containers"), lambda: base.fence.is_fenced
+        )
 
     def _make_agent(self) -> Agent:
         base, adapters = self._base, self._base.adapters

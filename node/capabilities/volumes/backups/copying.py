@@ -31,7 +31,7 @@ from node.capabilities.volumes.backups.swapping import is_empty, make_staging, r
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, REPLACING
-from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
+from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, Unavailable, VolumeFiles
 from node.state.resources.volumes import is_folder
 from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
 
@@ -42,6 +42,8 @@ STEP_TIMEOUT = 3600.0
 """Time limit in seconds for the pre-backup command, for pruning, and for waiting on another host's lock."""
 STALL_TIMEOUT = 60.0
 """Seconds without progress after which paused or stopped containers go on, and the backup fails."""
+CONFIRM_RETRY = 2.0
+"""Seconds between two attempts to have a backup confirmed while no leader answers."""
 MAX_QUIESCE_ATTEMPTS = 3
 """Most times that one backup pauses or stops its containers.
 
@@ -190,7 +192,17 @@ class VolumeTaskRun:
                 await self._forget_old(volume, tag)
 
     async def _commit(self) -> None:
-        """Add the commit marker.  Its file name is unique, so that a user's own `restic forget` keeps it by default."""
+        """Add the commit marker, once the cluster has confirmed that this host still has the task.
+
+        A host that was cut off may have been replaced meanwhile, and its abandoned data must not become the latest
+        backup. The marker's file name is unique, so that a user's own `restic forget` keeps it by default.
+        """
+        self.progress = "committing the backup"
+        while True:
+            with suppress(Unavailable):
+                await self.report_progress(self.progress)
+                break
+            await trio.sleep(CONFIRM_RETRY)
         tags = f"{TAG},{self._environment_tag},{tag_of('commits', self._backup_id)}"
         words = ("backup", "--stdin", "--stdin-filename", self._backup_id, "--host", self._host, "--tag", tags)
         run = partial(self.restic.run, *words, stdin=b"\n", timeout=STEP_TIMEOUT, waits_for_lock=False)

@@ -57,7 +57,10 @@ class VolumeBackups:
     cache: Path
     """Restic's cache directory."""
     is_current: Callable[[], bool]
-    """Returns whether `replica`, the local copy of the cluster state, has caught up since the daemon started."""
+    """Returns whether `replica`, the local copy of the cluster state, has caught up since the daemon started.
+
+    It returns False on a fenced host, which ends the running task and starts no other.
+    """
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
@@ -195,7 +198,7 @@ class VolumeBackups:
             if any(each.operation == "restore" for each in self._open_tasks(copy.task.host_id)):
                 copy.give_way()
             row = self.replica.state.volume_tasks.get(copy.task.id)
-            if row is None or row.finished is not None:
+            if row is None or row.finished is not None or not self.is_current():
                 scope.cancel()
             elif copy.progress not in (row.message, REPLACING):
                 with suppress(RefusedError, Unavailable):

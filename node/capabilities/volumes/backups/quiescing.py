@@ -49,6 +49,8 @@ class Quiescer:
     offload: Offload
     on_release: Callable[[], None] = lambda: None
     """Called when a `holding` block ends."""
+    is_fenced: Callable[[], bool] = lambda: False
+    """Returns whether the cluster has replaced this host, so that stopped containers must stay stopped."""
     _names: Collection[str] = ()
     _noted: _Quiesced = field(default_factory=_Quiesced)
 
@@ -138,6 +140,8 @@ class Quiescer:
         for external_id in self._noted.paused:
             await self.offload(self.files.unpause, external_id)
         self._noted.paused = []
+        if self.is_fenced():
+            self._noted.stopped = {}
         if may_start and self._noted.stopped:
             rows = {row.uuid: row for row in self.state().containers.values()}
             for container in await self.engine.list_containers():

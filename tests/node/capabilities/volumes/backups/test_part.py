@@ -27,7 +27,7 @@ from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
 from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic
 from node.capabilities.volumes.backups.swapping import make_staging, swap_all
-from node.commands import Observation, ReportContainers
+from node.commands import Observation, RemoveHost, ReportContainers
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
@@ -73,17 +73,25 @@ class Site:
     engine: MemoryEngine
     files: FolderFiles
     restic: Restic
+    is_fenced: bool = False
 
     def quiescer(self) -> Quiescer:
         file = self.files.root / "quiesced"
-        return Quiescer(lambda: self.replica.state, self.engine, self.files, file, trio.to_thread.run_sync)
+        return Quiescer(
+            lambda: self.replica.state,
+            self.engine,
+            self.files,
+            file,
+            trio.to_thread.run_sync,
+            is_fenced=lambda: self.is_fenced,
+        )
 
     @asynccontextmanager
     async def daemon(self) -> AsyncIterator[None]:
         replica, cache, offload = self.replica, self.files.root / "cache", trio.to_thread.run_sync
         backups = VolumeBackups(
-            node_id(1), replica, self.engine, self.quiescer(), SEAL_PRIVATE, cache, lambda: True, replica.now_ms,
-            Random(1), offload,
+            node_id(1), replica, self.engine, self.quiescer(), SEAL_PRIVATE, cache, lambda: not self.is_fenced,
+            replica.now_ms, Random(1), offload,
         )  # fmt: skip
         replica.listeners.append(lambda state, changes: backups.wakeup.set())
         async with trio.open_nursery() as nursery:
@@ -179,6 +187,29 @@ async def test_a_snapshot_does_not_count_if_the_daemon_dies_before_it_has_judged
         site.replica.apply(task(mode="paused"))
         await until(lambda: len(list(Path(site.restic.location).glob(f"snapshots/{'?' * 64}"))) == 3)
     assert await whole_snapshots(site) == [old]
+
+
+@pytest.mark.parametrize("is_replaced", [True, False])
+async def test_the_backup_of_a_host_that_is_cut_off_counts_only_if_the_cluster_confirms_it(
+    site: Site, is_replaced: bool
+) -> None:
+    site.files.before_pause = lambda: setattr(site.replica, "leaderless_since", 1)
+    async with site.daemon():
+        task_id = site.replica.apply(task(mode="paused")).id
+        await until(lambda: site.replica.leaderless_since is not None and not site.files.paused)
+        await trio.sleep(2 * copying.CONFIRM_RETRY)
+        assert await whole_snapshots(site) == []
+        if is_replaced:
+            site.replica.apply(RemoveHost(id=1, lose_data=True))
+        site.replica.leaderless_since = None
+        await (trio.sleep(2 * copying.CONFIRM_RETRY) if is_replaced else site.ends(task_id))
+        assert len(await whole_snapshots(site)) == (0 if is_replaced else 1)
+
+
+async def test_a_host_that_is_fenced_during_a_backup_does_not_start_its_containers_again(site: Site) -> None:
+    async with (quiescer := site.quiescer()).holding(["db"], "stopped"):
+        site.is_fenced = True
+    assert (await site.runs(), quiescer.has_quiesced) == (False, False)
 
 
 @pytest.mark.tier(4)
