@@ -53,14 +53,15 @@ PRECOPY = "corral-precopy"
 """The restic tag of precopies.  They lack the tags by which restores and retention find snapshots."""
 FLUSHED = "flushed"
 """The restic tag of snapshots whose file times are reliable enough to skip files; see `change_tracking`."""
-MAX_FORGOTTEN = 1000
-"""Most snapshot ids in one call of `restic forget`."""
+MAX_SNAPSHOT_IDS = 1000
+"""Most snapshot ids in one call of restic."""
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
-SCHEDULED, PARTIAL = "scheduled", "incomplete"
-"""The restic tags of scheduled snapshots that are complete (SCHEDULED) or lack files (PARTIAL).
+SCHEDULED, PARTIAL, TORN = "scheduled", "incomplete", "torn"
+"""The restic tags of scheduled snapshots that are complete, lack files, or lack their commit marker.
 
-Retention applies to each tag separately, so that partial snapshots never push out complete ones.
+Retention applies to each tag separately, so that the others never push out complete ones. Torn snapshots are not simply
+deleted, because they may be good ones whose markers a user has removed.
 """
 MAX_OUTPUT_TAIL_BYTES = 300
 """How much of the end of the pre-backup command's output is kept for an error message."""
@@ -93,7 +94,7 @@ class _EarlierSnapshots(msgspec.Struct):
     temporary: list[str] = []
     """Precopies, and commit markers whose snapshots are all gone."""
     torn: dict[str, list[str]] = {}
-    """The torn snapshots of scheduled backups, by volume title."""
+    """The torn snapshots of scheduled backups that lack the tag TORN, by volume title."""
 
 
 def _read_earlier_snapshots(listing: bytes) -> _EarlierSnapshots:
@@ -345,18 +346,20 @@ class VolumeTaskRun:
         if snapshots := self._earlier.temporary:
             self.progress = "removing temporary snapshots"
             with suppress(ResticError):
-                words = ("forget", "--quiet", *snapshots[-MAX_FORGOTTEN:])
+                words = ("forget", "--quiet", *snapshots[-MAX_SNAPSHOT_IDS:])
                 await self.restic.run(*words, timeout=STALL_TIMEOUT, waits_for_lock=False)
 
     async def _forget_old(self, volume: TaskVolume, series: str) -> None:
         self.progress = f"{volume.title}: removing old snapshots"
         keep = (f"--keep-{name}={count}" for name, count in self.task.keep.items())
-        words = ("forget", "--quiet", "--prune", "--group-by", "host", *self._selection(volume, series), *keep)
+        words = ("forget", "--quiet", "--prune", "--group-by", "host", *keep)
         try:
-            torn = self._earlier.torn.get(volume.title, ())  # These go first, because restic would count them.
-            for start in range(0, len(torn), MAX_FORGOTTEN):
-                await self.restic.run("forget", "--quiet", *torn[start : start + MAX_FORGOTTEN], timeout=STEP_TIMEOUT)
-            await self.restic.run(*words, timeout=STEP_TIMEOUT)
+            torn = self._earlier.torn.get(volume.title, ())
+            retag = ("tag", "--remove", f"{SCHEDULED},{PARTIAL}", "--add", TORN)
+            for start in range(0, len(torn), MAX_SNAPSHOT_IDS):
+                await self.restic.run(*retag, *torn[start : start + MAX_SNAPSHOT_IDS], timeout=STEP_TIMEOUT)
+            for each in (series, TORN) if torn else (series,):
+                await self.restic.run(*words, *self._selection(volume, each), timeout=STEP_TIMEOUT)
         except ResticError as error:  # As in a repository that allows no deletions.
             self._results.append(f"old snapshots stay: {error}")
 

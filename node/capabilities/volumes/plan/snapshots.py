@@ -4,7 +4,7 @@ The tags alone say what a snapshot contains, so even another cluster can identif
 
 Restic saves a snapshot before Corral knows whether the backup succeeds, and an append-only repository cannot take it
 back. So a successful backup ends by adding a *commit marker*: a tiny snapshot with the tag `commits=ID`. A snapshot
-with the tag `backup=ID` and without that marker is *torn*, and counts neither for restores nor for retention.
+with the tag `backup=ID` and without that marker is *torn*, and never takes the place of a whole one.
 Snapshots of release 0.4 have no such tag, and always count.
 """
 

@@ -227,7 +227,19 @@ async def test_the_snapshots_of_a_failed_backup_push_out_no_whole_ones(site: Sit
         for _ in range(2):
             await site.does(keep={"last": 1})
     left = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
-    assert len(left) == 3, "one snapshot, its commit marker, and the marker that the next backup removes"
+    assert len(left) == 4, "a torn snapshot, a whole one with its marker, and the marker that the next backup removes"
+
+
+@pytest.mark.tier(4)
+async def test_snapshots_whose_markers_a_user_has_deleted_are_kept_as_the_schedule_says(site: Site) -> None:
+    async with site.daemon():
+        for _ in range(3):
+            await site.does(keep={"last": 3})
+        listed = json.loads(await site.restic.run("snapshots", "--json", timeout=60))
+        await site.restic.run("forget", *(each["id"] for each in listed if "commits=" in str(each["tags"])), timeout=60)
+        await site.does(keep={"last": 2})
+    left = await list_snapshots(site.restic, "db", trio.to_thread.run_sync)
+    assert [each.is_torn for each in left] == [False, True, True]
 
 
 async def test_a_write_through_mmap_that_leaves_the_times_of_its_file_is_backed_up(site: Site) -> None:
