@@ -2,15 +2,13 @@
 
 import os
 import re
-import shutil
-import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from scripts.lablib import Lab, Layout, kubernetes, procs
+from scripts.lablib import Lab, Layout, conda, kubernetes, procs
 
 
 def lab_name(purpose: str) -> str:
@@ -41,9 +39,6 @@ def abandoned(purpose: str) -> list[str]:
     return sorted(name for name, run in runs.items() if run is not None and not procs.is_alive(int(run[1])))
 
 
-def install_docker_compose(folder: Path) -> Path:
-    """Install Docker Compose below `folder`, and return the program's path. Debian 12 has only its predecessor."""
-    assert shutil.which("micromamba"), "install micromamba, which fetches Docker Compose from conda-forge"
-    words = ["micromamba", "create", "--yes", "--quiet", "-p", f"{folder}/env", "-c", "conda-forge"]
-    subprocess.run([*words, "docker-compose=2"], check=True, timeout=280)
-    return next(folder.rglob("docker-compose"))
+def install_docker_compose() -> Path:
+    """Install Docker Compose, and return the program's path. Debian 12 has only its predecessor."""
+    return next(conda.install("compose-2", ["docker-compose=2"]).rglob("docker-compose"))

@@ -20,6 +20,7 @@ from pathlib import Path
 from scripts.lablib import ground
 from scripts.lablib.errors import LabError
 from scripts.lablib.imagetar import Image, write_archive
+from scripts.lablib.layout import cache_folder
 
 _SOURCES = Path(__file__).with_name("standins")
 _PACKAGES = ("busybox-static", "nginx", "redis-server", "memcached", "haproxy", "libc6", "libc-bin", "iputils-ping")
@@ -49,7 +50,7 @@ def cached_archive(
 
     `build` gets a temporary folder for the layers.  A new archive replaces the older ones of the same name.
     """
-    cache = Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab"))
+    cache = cache_folder()
     cache.mkdir(parents=True, exist_ok=True)
     key = _recipe_hash(sources)
     path, index = cache / f"{name}-{key}.tar", cache / f"{name}-{key}.json"

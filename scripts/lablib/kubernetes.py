@@ -16,9 +16,10 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from scripts.lablib import cgroups, ground, layout as names, procs
+from scripts.lablib import cgroups, conda, ground, layout as names, procs
 from scripts.lablib.errors import LabError
 from scripts.lablib.imagetar import Image, write_archive
+from scripts.lablib.layout import cache_folder
 from scripts.lablib.space import Space
 
 VERSION = "1.34.3"
@@ -72,24 +73,12 @@ touch /run/shield/done
 
 def obstacle() -> str:
     """Return why this machine cannot have the programs, or nothing."""
-    if (_cache() / f"kubernetes-{VERSION}" / "done").exists() or shutil.which("micromamba"):
-        return ""
-    return "micromamba fetches Kubernetes from conda-forge: install it"
+    return conda.obstacle(f"kubernetes-{VERSION}")
 
 
 def programs(say: Callable[[str], None] = lambda line: None) -> Path:
     """Return the folder with kubectl, helm, etcd, kube-apiserver and the others, installing them first if need be."""
-    if reason := obstacle():
-        raise LabError(reason)
-    prefix = _cache() / f"kubernetes-{VERSION}"
-    with (_cache() / "kubernetes.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (prefix / "done").exists():
-            say(f"installing Kubernetes {VERSION} from conda-forge (once, 800 MB)")
-            shutil.rmtree(prefix, ignore_errors=True)
-            _run(["micromamba", "create", "--yes", "--quiet", "-p", str(prefix), "-c", "conda-forge", *_PACKAGES])
-            (prefix / "done").touch()
-    return prefix / "bin"
+    return conda.install(f"kubernetes-{VERSION}", _PACKAGES, say) / "bin"
 
 
 def serve_images(switch: Space, others: Path, say: Callable[[str], None]) -> None:
@@ -144,7 +133,7 @@ def _make_cgroup(name: str) -> None:
 
 
 def _cache() -> Path:
-    cache = Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab"))
+    cache = cache_folder()
     cache.mkdir(parents=True, exist_ok=True)
     return cache
 

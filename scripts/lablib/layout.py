@@ -113,3 +113,8 @@ def mac(host: str) -> str:
 def port(host: str) -> str:
     """Return the switch's end of the host's cable."""
     return f"p{host_number(host)}"
+
+
+def cache_folder() -> Path:
+    """Return the folder with the images and programs that all labs share.  It may not exist yet."""
+    return Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab"))

@@ -1,15 +1,12 @@
 """A real S3 server for backups: conda-forge's SeaweedFS, on the switch of a lab, so that it outlives every host."""
 
-import fcntl
 import json
 import os
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
-from scripts.lablib import procs
+from scripts.lablib import conda, procs
 from scripts.lablib.errors import LabError
 from scripts.lablib.lab import Lab
 from scripts.lablib.layout import SWITCH_ADDRESS
@@ -19,21 +16,6 @@ CREDENTIALS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
 """The only key that the server accepts, as environment variables."""
 
 
-def _install() -> Path:
-    cache = Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab"))
-    prefix = cache / "seaweedfs"
-    with (cache / "seaweedfs.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (prefix / "done").exists():
-            if not shutil.which("micromamba"):
-                raise LabError("install micromamba, which fetches the S3 server SeaweedFS from conda-forge")
-            shutil.rmtree(prefix, ignore_errors=True)
-            argv = ["micromamba", "create", "--yes", "--quiet", "-p", str(prefix), "-c", "conda-forge", "seaweedfs"]
-            subprocess.run(argv, check=True, stdout=subprocess.DEVNULL)
-            (prefix / "done").touch()
-    return prefix / "bin" / "weed"
-
-
 def start_server(lab: Lab) -> str:
     """Start the server, which ends with the lab, and return restic's location of a bucket that does not exist yet."""
     switch, folder = lab.switch_space(), lab.layout.folder / "s3"
@@ -41,7 +23,8 @@ def start_server(lab: Lab) -> str:
     key = dict(zip(("accessKey", "secretKey"), CREDENTIALS.values(), strict=True))
     identity = {"name": "backups", "credentials": [key], "actions": ["Admin", "Read", "Write", "List"]}
     (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
-    argv = [shutil.which("weed") or str(_install()), "server", "-s3", f"-s3.config={folder}/s3.json"]
+    program = shutil.which("weed") or conda.install("seaweedfs", ["seaweedfs"]) / "bin/weed"
+    argv = [str(program), "server", "-s3", f"-s3.config={folder}/s3.json"]
     argv += [f"-dir={folder}", f"-ip={SWITCH_ADDRESS}", "-master.volumeSizeLimitMB=64", "-volume.max=50"]
     switch.detach(argv, folder / "log", env={"PATH": os.environ["PATH"]})
     if not procs.wait_until(lambda: procs.listens(switch.holder, PORT), timeout=120, step=0.5):

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from scripts.lablib import ground
 from scripts.lablib.errors import LabError
+from scripts.lablib.layout import cache_folder
 
 SUITES = ("trixie", "sid")
 _KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
@@ -21,7 +22,7 @@ _PROGRAM_FOLDERS = ("usr/bin", "usr/sbin", "usr/libexec/docker/cli-plugins")
 
 def fetch_programs(suite: str, packages: Sequence[str], say: Callable[[str], None]) -> Path:
     """Return one folder with the programs of these packages.  They are downloaded once; delete the folder to update."""
-    cache = Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab")) / "suites"
+    cache = cache_folder() / "suites"
     cache.mkdir(parents=True, exist_ok=True)
     folder = cache / "+".join((suite, *packages))
     with (cache / "lock").open("w") as lock:

@@ -35,8 +35,8 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def docker_compose(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return install_docker_compose(tmp_path_factory.mktemp("compose"))
+def docker_compose() -> Path:
+    return install_docker_compose()
 
 
 def shell(cluster: Cluster, host: str, script: str, *, check: bool = True) -> "subprocess.CompletedProcess[str]":

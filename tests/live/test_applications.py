@@ -1,7 +1,6 @@
 """The lab's images of real applications behave as the official ones, under plain Docker and Docker Compose."""
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -62,9 +61,9 @@ def test_database_is_set_up_once_in_its_volume(lab: Lab, image: str, variables: 
     run(lab, f"docker rm -fv {first} {second}")
 
 
-def test_example_shop_runs_with_docker_compose(lab: Lab, tmp_path: Path) -> None:
+def test_example_shop_runs_with_docker_compose(lab: Lab) -> None:
     copy_project(lab, "h1")
-    compose = f"cd {PROJECT}; {install_docker_compose(tmp_path)} -f compose.yaml -f compose.local.yaml"
+    compose = f"cd {PROJECT}; {install_docker_compose()} -f compose.yaml -f compose.local.yaml"
     run(lab, f"{compose} up -d --wait")
     order = """curl -s -o /dev/null -w '%{http_code}' 127.0.0.1:8000/orders -d '{"id": "a", "product": "hat", """
     assert [run(lab, f"""{order} "quantity": {each}}}'""") for each in (0, 2, 2)] == ["400", "201", "200"]
