@@ -72,6 +72,7 @@ async def test_thread_and_its_descriptors_end_with_the_store(tmp_path: Path) -> 
         return [each for each in threading.enumerate() if each.name == "log store"]
 
     log = LogStore(tmp_path / "other")
+    log.load()  # The log keeps a descriptor of its own from here on.
     gc.collect()
     with trio.fail_after(10):
         while threads():
