@@ -119,11 +119,25 @@ def run_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) ->
     uuids = []
     for move in moves:
         if "uuid" not in move:
+            _wait_for_tasks(session, move)
             request = {"volumes": move["volumes"], "hostId": move["toHostId"], "overwrite": overwrite}
             begun = session.act("host", move["hostId"], "movevolumes", request)["volumeMoves"]
             move = [each for each in begun if each["volumes"] == move["volumes"]][-1]
         uuids.append(move["uuid"])
     return _follow(session, {uuid: move["sizeBytes"] for uuid, move in zip(uuids, moves, strict=True)})
+
+
+def _wait_for_tasks(session: ApiSession, move: Json) -> None:
+    """Wait for the backups and restores of a move's volumes, during which the cluster would refuse the move."""
+
+    def poll() -> PollResult[None]:
+        tasks = [row for row in session.list("task") if row["hostId"] == move["hostId"] and not row["finished"]]
+        tasks = [row for row in tasks if not set(row["volumeNames"]).isdisjoint(move["volumes"])]
+        lines = [f"{_volume_names(move)}: waits for the {row['operation']} {row['id']}" for row in tasks]
+        return PollResult(None, not tasks, lines)
+
+    advice = "the move has not begun; `node volume tasks` shows the task"
+    follow(session, poll, "a backup or restore of these volumes", advice, default_timeout=math.inf)
 
 
 def _follow(session: ApiSession, sizes: Mapping[str, int | None]) -> list[Json]:

@@ -6,6 +6,7 @@ import pytest
 
 from node.ports import EngineVolume
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
+from tests.fakes.sealed import give_key
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.plan.leader.placement.test_volume_homes import written
@@ -137,3 +138,13 @@ def test_service_with_anonymous_data_is_replaced_only_if_that_is_given_up(db: Ty
     refused = db("service", "replace", "shop/db", "shop/db2")
     assert (refused.code, "db has data in /var/lib/pg" in refused.err) == (1, True)
     assert db("service", "replace", "shop/db", "shop/db2", "--abandon-data", "--no-wait").code == 0
+
+
+def test_move_waits_for_a_backup_of_its_volumes(db: Typed, served: Served) -> None:
+    give_key(served.replica)
+    assert db("volume", "repository", "set", "/backups", "--yes").code == 0
+    assert db("volume", "backup", "data", "--no-wait").code == 0
+    assert "waits for the backup 1vt1" in db("volume", "move", "data", "h2", "--yes", "--wait-timeout", "1").err
+    assert db("volume", "moves", "--json").json == []
+    assert db("volume", "cancel", "1vt1").code == 0
+    assert "waits for its turn" in db("volume", "move", "data", "h2", "--yes", "--wait-timeout", "1").err
