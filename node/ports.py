@@ -160,6 +160,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     image_id: str = ""
     engine_image_id: str = ""
     """The image's id in the engine's own store, which can differ from `image_id`. Corral 0.4 pinned builds by it."""
+    command: str = ""
+    """The effective command line, with the image's defaults and without single quotes; empty if unknown."""
     status: Literal["created", "running", "exited"]
     address: str | None = None
     """The container's address on Docker's default bridge, while it runs there."""

@@ -67,12 +67,12 @@ def describe_crash(row: Json) -> str:
 def fails_to_start(row: Json) -> bool:
     """Return whether the host's last attempt to create or start a container has failed, even if it has run before."""
     has_failed = row["state"] == "starting" and row.get("condition") == "failed"
-    return row["state"] == "error" or (has_failed and row.get("exitCause") is None)
+    return row["state"] == "error" or (has_failed and row.get("exitCause") in (None, "twin"))
 
 
 def cannot_run(row: Json) -> bool:
-    """Whether the image of a container has no program to run: no later attempt helps."""
-    return row.get("exitCause") == "no-program"
+    """Whether no later attempt helps a container: its image lacks the program, or a twin runs that on its data."""
+    return row.get("exitCause") in ("no-program", "twin")
 
 
 @dataclass(slots=True)

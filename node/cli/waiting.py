@@ -352,7 +352,8 @@ def _raise_crashes(
     for goal, each, watch in zip(goals, statuses, watches, strict=True):
         if watch.crashed is not None and (is_over or watch.has_crashed(now)):
             if cannot_run(watch.crashed):
-                try_ = f"name a program that the image has{each.undo}"
+                has_twin = watch.crashed["exitCause"] == "twin"
+                try_ = ("see `node problems`" if has_twin else "name a program that the image has") + each.undo
                 raise CliError(f"{goal.noun} {goal.name} cannot start", describe_exit(watch.crashed), try_)
             what = f"{goal.noun} {goal.name} {describe_crash(watch.crashed)}"
             try_ = f"see `node logs {goal.name}`{each.undo}{_hint_for_jobs(goal, watch.crashed)}"

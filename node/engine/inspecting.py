@@ -40,6 +40,7 @@ def parse_created_container(row: Mapping[str, Any]) -> EngineContainer:
         # Names such as `/other/alias` come from links of other containers.
         name=next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), ""),
         image_id=str(row.get("ImageID", "")),
+        command=str(row.get("Command", "")).replace("'", ""),
         status="created",
         exit_code=None,
         started=None,
@@ -78,6 +79,7 @@ def inspect_container(
         uses=labels.get(USES_LABEL, ""),
         name=found["Name"].lstrip("/"),
         image_id=str(found.get("Image", "")),
+        command=" ".join([found.get("Path", ""), *(found.get("Args") or ())]).replace("'", ""),
         status=status,  # type: ignore[arg-type]
         address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
         is_paused=state["Status"] == "paused",

@@ -78,6 +78,8 @@ class ContainerStatus(
     """
     quiesced_for: Annotated[QuiesceReason, Since(5)] = ""
     """Set while its host pauses or stops it on purpose, which then counts as no failure."""
+    awaits_twin: Annotated[bool, Since(5)] = False
+    """Whether the container cannot start because another runs the same program on its data (node.plan.host.twins)."""
 
     @property
     def has_only_exited(self) -> bool:

@@ -28,6 +28,12 @@ SLOW_IMPORT = """
 psql -c "CREATE TABLE rows (n int)"
 for n in $(seq 20); do sleep 1; psql -c "INSERT INTO rows VALUES ($n)"; done
 """
+SERVER = {
+    "image": "postgres:17-alpine",
+    "restart": "always",
+    "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGUSER": "postgres"},
+    "volumes": ["data:/var/lib/postgresql/data"],
+}
 BALANCES = """SELECT count(DISTINCT total) FROM (
     SELECT sum(abalance) AS total FROM pgbench_accounts UNION ALL SELECT sum(tbalance) FROM pgbench_tellers
     UNION ALL SELECT sum(bbalance) FROM pgbench_branches UNION ALL SELECT sum(delta) FROM pgbench_history) AS sums"""
@@ -46,6 +52,19 @@ class Database:
         lab.exec("h1", ["tee", f"{folder}/compose.yaml"], input=COMPOSE_FILE % start_period)
         lab.exec("h1", ["tee", f"{folder}/import.sh"], input=first_start)
         return lab.exec("h1", ["sh", "-c", f"cd {folder}; node compose up -d"], check=False, timeout=200)
+
+    def compose(self, words: str, **services: object) -> "subprocess.CompletedProcess[str]":
+        """Run `node compose` with a file that has these services."""
+        lab, path = self.cluster.lab, f"/run/{self.stack}.yaml"
+        lab.exec("h1", ["tee", path], input=json.dumps({"services": services, "volumes": {"data": {}}}))
+        return lab.exec(
+            "h1", ["node", "compose", "-p", self.stack, "-f", path, *words.split()], check=False, timeout=60
+        )
+
+    def servers(self) -> list[str]:
+        """Return the services of the stack's running containers."""
+        names = (name for host in HOSTS for name in self.cluster.docker_names(host))
+        return sorted(name.split("_")[1] for name in names if name.startswith(f"r-{self.stack}_"))
 
     @property
     def name(self) -> str:
@@ -92,6 +111,56 @@ def test_scale_starts_no_second_server_on_the_volume(cluster: Cluster, database:
     scaled = cluster.lab.exec("h1", ["node", "service", "scale", "scale/db=2"], check=False, timeout=200)
     assert [name for name in cluster.docker_names(database.home()) if "scale_db" in name] == ["r-scale_db_1"]
     assert (scaled.returncode, "would write to scale_data" in scaled.stderr) == (1, True)
+
+
+def assert_refused_as_twin(result: "subprocess.CompletedProcess[str]") -> None:
+    assert result.returncode != 0
+    assert "runs the same program" in result.stderr
+
+
+def test_twins_on_a_shared_folder_run_one_at_a_time(cluster: Cluster, database: Database) -> None:
+    folder = cluster.lab.layout.folder / "shared"
+    cluster.node("h1", "setting", "set", "storage.shared.folders", str(folder))
+    server = SERVER | {"volumes": [f"{folder}:/var/lib/postgresql/data"]}
+    assert_refused_as_twin(database.compose("up -d --anywhere", a=server, b=server))
+    assert all("r-twins_" in " ".join(cluster.docker_names(host, running=False)) for host in HOSTS[1:])
+    [first] = database.servers()
+    eventually(lambda: "runs the same program" in cluster.node("h1", "problems", check=False), "it is a problem")
+    cluster.node("h1", "service", "stop", f"twins/{first}")
+    eventually(lambda: set(database.servers()) == {"a", "b"} - {first}, "the other starts")
+    again = cluster.lab.exec("h1", ["node", "service", "start", f"twins/{first}"], check=False, timeout=60)
+    assert_refused_as_twin(again)
+    assert first not in database.servers()
+    problem = f"twins_{database.servers()[0]}_1 runs the same program"
+    eventually(lambda: problem in cluster.node("h1", "problems", check=False), "one that has run is a problem too")
+
+
+def test_clone_by_a_one_off_or_an_upgrade_does_not_start(database: Database) -> None:
+    database.compose("up -d", db=SERVER, other=SERVER | {"command": "sleep 600", "stop_signal": "KILL"})
+    assert database.servers() == ["db", "other"]
+    database.wait_ready(database.home())
+    for words in ("run db", "run db postgres", "run -d db postgres"):
+        assert_refused_as_twin(database.compose(words, db=SERVER))
+    assert "template1" in database.compose("run --rm db psql -h db -l", db=SERVER).stdout
+    assert_refused_as_twin(database.compose("up -d --upgrade", db=SERVER, other=SERVER))
+    create = f"node service create clone/copy {SERVER['image']} -v clone_data:/var/lib/postgresql/data"
+    create += " -e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
+    assert_refused_as_twin(database.cluster.lab.exec("h1", create.split(), check=False, timeout=30))
+    assert database.servers() == ["db"]
+
+
+def test_rename_and_start_first_upgrade_stop_the_old_server_first(cluster: Cluster, database: Database) -> None:
+    healthy = SERVER | {"healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "start_period": "1m"}}
+    database.compose("up -d", old=healthy).check_returncode()
+    database.compose("up -d --remove-orphans", db=healthy).check_returncode()
+    assert database.servers() == ["db"]
+    database.sql(home := database.home(), "CREATE TABLE rows AS SELECT 1")
+    cluster.node("h1", "service", "upgrade", "rename/db", "--start-first", "-e", "NEW=1")
+    ids = cluster.lab.exec(home, ["docker", "ps", "-aqf", "volume=rename_data"]).stdout.split()
+    new, old = json.loads(cluster.lab.exec(home, ["docker", "inspect", *ids]).stdout)
+    assert old["State"]["StartedAt"] < old["State"]["FinishedAt"] < new["State"]["StartedAt"]
+    count = ["docker", "exec", new["Id"], "psql", "-Atc", "SELECT count(*) FROM rows"]
+    assert cluster.lab.exec(home, count).stdout.strip() == "1"
 
 
 def test_import_that_outlasts_the_health_check_is_not_cut_short(database: Database) -> None:

@@ -1256,8 +1256,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "new container starts beside the old one of its host",
         "node.plan.host.agent",
-        "is_held=slots.holds_back(row)",
-        "is_held=False",
+        "has_twin or slots.holds_back(row)",
+        "has_twin",
         SERVICES,
     ),
     Bug(

@@ -5,18 +5,20 @@ import signal
 from node.model import Container
 from node.ports import NO_PROGRAM
 
-EXIT_CAUSES = ("exited", "out-of-memory", "no-program")
-"""The results of `exit_cause`; `no-program` means that the container's command was not found."""
+EXIT_CAUSES = ("exited", "out-of-memory", "no-program", "twin")
+"""The results of `exit_cause`. `no-program`: the command was not found. `twin`: see node.plan.host.twins."""
 
 
 def exit_cause(row: Container) -> str | None:
     """Return the entry of EXIT_CAUSES that explains why a container that should run does not.
 
-    Returns None if the container runs, was stopped on purpose, or failed for a reason outside its own process.
+    Returns None if the container runs, was stopped on purpose, or failed for another reason.
     """
     seen = row.seen
     if row.desired != "running":
         return None
+    if seen.awaits_twin:
+        return "twin"
     if seen.has_only_exited and seen.exit_code is not None:
         return "out-of-memory" if seen.out_of_memory else "exited"
     return "no-program" if seen.status == "error" and seen.exit_code == NO_PROGRAM else None
@@ -25,7 +27,7 @@ def exit_cause(row: Container) -> str | None:
 def exit_reason(row: Container) -> str | None:
     """Return a short text on why the container exited or failed to start, such as `exit code 3`; else None."""
     seen = row.seen
-    if seen.status == "error":
+    if seen.status == "error" or seen.awaits_twin:
         return f"cannot start: {seen.message}" if seen.message else "cannot start"
     if seen.status != "exited":
         return None

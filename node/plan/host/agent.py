@@ -47,7 +47,8 @@ from node.plan.host.shared_namespaces import (
     with_shared_namespaces,
 )
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
-from node.plan.leader.builder import Failure, Steps, finish
+from node.plan.host.twins import Twins
+from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.slot_volumes import limit_anonymous_volumes
@@ -171,29 +172,29 @@ def host_steps(
     yield
     known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
-    slots, sharing = _Slots(state, running), shared_namespaces_of(rows, known)
+    slots, twins, sharing = _Slots(state, running), Twins(state, known, running), shared_namespaces_of(rows, known)
     yield
     actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), _StopDelays(state), HostSecrets(state, host)
     actions.wait_for_leftovers(_leftovers(rows, known, strays if state_is_current else ()))
     actions.note_resolving(rows.values())
-    observations: list[Observation] = []
-    failures: list[Failure] = []
+    observations, failures = list[Observation](), list[Failure]()
     for uuid, row in rows.items():
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
+            has_twin, twin_error = twins.holds_back(row)
             if not actions.kills(row, there) and actions.has_room_for(uuid):
-                shared = sharing.get(uuid)
-                step = _next_step(state, row, there, attempt, now, is_held=slots.holds_back(row), shared=shared)
+                shared, is_held = sharing.get(uuid), has_twin or slots.holds_back(row)
+                step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
                 step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
                 if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
                     step = replace(step, login=pull_login(state, row, host))
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
-                step = _with_exclusive_volumes(step, row)
-                slots.note(row, actions.take(stop_delays.delay(step, row, now)))
-            seen = _with_quiesce_reason(_status_of(state, host, row, there, attempt, problems or {}), quiesced or {})
+                slots.note(row, actions.take(stop_delays.delay(_with_exclusive_volumes(step, row), row, now)))
+            seen = _status_of(state, host, row, there, attempt, problems or {})
+            seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_error)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
@@ -689,6 +690,13 @@ def _with_quiesce_reason(seen: ContainerStatus, quiesced: Mapping[str, Quiescenc
     reason = found.reason
     how = "paused" if seen.paused else "stopped" if seen.status == "exited" else ""
     return msgspec.structs.replace(seen, quiesced_for=reason, message=f"{how} for a {reason}" if how else seen.message)
+
+
+def _with_twin_error(seen: ContainerStatus, error: str | None) -> ContainerStatus:
+    if error is None or seen.quiesced_for:
+        return seen
+    status = "exited" if seen.status == "exited" else "error"
+    return msgspec.structs.replace(seen, status=status, message=error[:MAX_MESSAGE], step_failed=True, awaits_twin=True)
 
 
 def count_starts(row: Container, there: EngineContainer) -> int:

@@ -9,11 +9,9 @@ from collections.abc import Collection, Sequence
 from msgspec.structs import replace
 
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig
-from node.state.jobs import has_ended
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL
 from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
 from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
-from node.state.txn import Txn
 from node.state.units import launches_of
 
 VOLUMES_LABEL = "corral.volumes"
@@ -106,29 +104,3 @@ def check_upgraded_writers(before: Service, after: Service, shared: Collection[s
     if name := contested_volume(after, shared, stack=stack):
         danger = f"{after.scale} containers of {after.name} would write to {name}, which corrupts a database"
         raise RefusedError("InvalidOption", f"{danger}: scale it to 1 first, or {_ADVICE}", "launchConfig")
-
-
-def _program(launch: LaunchConfig) -> tuple[object, ...]:
-    return launch.image, launch.entry_point or (), launch.command or (), launch.environment
-
-
-def check_no_twin(txn: Txn, environment_id: int, launch: LaunchConfig) -> None:
-    """Raise RefusedError if a new container or service would run the same program on a volume as its only writer.
-
-    Such a twin is a second replica under another name: a clone of a database, or `compose run db` without a command.
-    Other programs may share the volume, as a web server does with its worker.
-    """
-    sources = sources_of(launch)
-    name = next((each for each in local_data(launch) if sources.get(each)), None)
-    if txn.feature_level < 5 or name is None or launch.labels.get(VOLUMES_LABEL) == SHARED:
-        return
-    host_id = launch.requested_host_id or min(txn.allocations.volumes.get((environment_id, name), ()), default=0)
-    rows, program = txn.allocations.rows_on_host.get(host_id, {}).values(), _program(launch)
-    # A stopped container counts too, because nothing would keep it from starting again.
-    alike = (row for row in rows if row.desired != "removed" and _program(row.launch) == program and not has_ended(row))
-    twins = {row.title: row.launch for row in alike if sources_of(row.launch).get(name)}
-    if len(twins) == 1 and twins[title := min(twins)].labels.get(VOLUMES_LABEL) != SHARED:
-        danger = f"{title} runs the same program on {name}, and a second server corrupts a database"
-        advice = "use another volume, or first remove that container with its service, which keeps the volume"
-        label = f"if the program supports several writers, add the label {VOLUMES_LABEL}={SHARED}"
-        raise RefusedError("InvalidOption", f"{danger}: {advice}; {label}", "dataVolumes")

@@ -63,7 +63,6 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
-from node.state.rules.single_writer import check_no_twin
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
@@ -118,7 +117,6 @@ def create_container(txn: Txn, command: CreateContainer) -> Done:
     check_secrets(txn, command.launch, command.environment_id)
     _check_unused(txn, command.uuid)
     check_standalone(command.launch)
-    check_no_twin(txn, command.environment_id, command.launch)
     launch = msgspec.structs.replace(command.launch, start_on_create=command.start)
     row = txn.new_row(
         Container,

@@ -45,7 +45,7 @@ from node.state.rules.configs import (
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
-from node.state.rules.single_writer import check_no_twin, check_single_writer, contested_volume
+from node.state.rules.single_writer import check_single_writer, contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
 from node.state.tables.health import RELAPSE_MS, is_container_failing
@@ -153,7 +153,6 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         check_scale(command.scale)
         check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
         check_unit(command.name, launch, sidekicks)
-        check_no_twin(txn, stack.environment_id, launch)
         for each in sidekicks:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
         launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)

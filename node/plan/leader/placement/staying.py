@@ -91,7 +91,8 @@ def why_unit_pinned(jobs: AwaitedJobs, service: Service | None, unit: Collection
 
 def _why_writer_stays(state: State, unit: Collection[Container]) -> str | None:
     """A move starts the new container first, so shared storage would have two writers where it had one."""
-    if any(row.seen.status == "error" or row.launch.labels.get(START_FIRST_LABEL) == "always" for row in unit):
+    cannot_start = any(row.seen.status == "error" and not row.seen.awaits_twin for row in unit)
+    if cannot_start or any(row.launch.labels.get(START_FIRST_LABEL) == "always" for row in unit):
         return None
     shared = shared_folders(state.settings)
     for row in unit:

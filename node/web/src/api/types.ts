@@ -511,7 +511,7 @@ export interface Container extends Resource {
   readonly entryPoint: readonly string[] | null;
   readonly environment: Readonly<Record<string, string>>;
   readonly environmentId: string | null;
-  readonly exitCause: "exited" | "out-of-memory" | "no-program" | null;
+  readonly exitCause: "exited" | "out-of-memory" | "no-program" | "twin" | null;
   readonly exitCode: number | null;
   readonly exitReason: string | null;
   readonly expose: readonly string[] | null;

@@ -38,6 +38,7 @@ def test_container_that_does_not_run_says_why(seen: dict[str, Any], expected: st
         ({"status": "exited", "exit_code": 137, "out_of_memory": True}, "out-of-memory"),
         ({"status": "exited", "exit_code": 0, "step_failed": True}, None),
         ({"status": "error", "exit_code": 127}, "no-program"),
+        ({"status": "exited", "exit_code": 0, "step_failed": True, "awaits_twin": True}, "twin"),
         ({"status": "error"}, None),
     ],
 )

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from node import commands as c
-from node.model import DEFAULT_ENVIRONMENT_ID, LaunchConfig, Refused, Sidekick, State, VolumeOptions
+from node.model import LaunchConfig, Refused, Sidekick, State, VolumeOptions
 from node.state import apply
 from node.state.rules.single_writer import VOLUMES_LABEL, shared_volume_warning
 from tests.fakes.states import done, grown, launch, with_service, with_stack
@@ -129,37 +129,3 @@ def test_upgrade_gives_a_volume_no_second_writer_unless_it_asks_for_that(before:
     state = settled(database(scale=2, launch=before))
     assert "2 containers of db would write to db" in refusal(state, c.UpgradeService(id=1, **WRITERS[0]))
     done(state, c.UpgradeService(id=1, launch=launch(data_volumes=DATA, labels={VOLUMES_LABEL: "shared"})))
-
-
-def twins(**fields: Any) -> list[c.SingleCommand]:
-    twin = launch(**{"data_volumes": DATA, **fields})
-    return [
-        c.CreateContainer(uuid="twin", name="twin", environment_id=DEFAULT_ENVIRONMENT_ID, launch=twin),
-        c.CreateService(uuid="twin", stack_id=database().services[1].stack_id, name="clone", launch=twin),
-    ]
-
-
-@pytest.mark.parametrize("command", [*twins(), *twins(data_volumes=("db:/data:rw",)), *twins(labels=PER_HOST)])
-def test_twin_of_a_server_is_refused_while_that_exists(command: c.SingleCommand) -> None:
-    state = settled(database(**WRITERS[0]))
-    assert "shop_db_1 runs the same program on db" in refusal(state, command)
-    assert "the same program" in refusal(settled(done(state, c.DeactivateService(id=1))), command)
-    done(settled(done(state, c.RemoveService(id=1))), command)
-
-
-def test_twin_of_one_server_with_data_per_host_is_refused() -> None:
-    state = settled(database(scale=3, launch=launch(data_volumes=DATA, labels=PER_HOST)))
-    assert "shop_db_2 runs the same program" in refusal(state, twins(requested_host_id=2)[0])
-
-
-@pytest.mark.parametrize(
-    "command",
-    [
-        *twins(command=("psql",)),
-        *twins(environment={"ROLE": "worker"}),
-        *twins(data_volumes=("db:/data:ro",)),
-        *twins(labels={VOLUMES_LABEL: "shared"}),
-    ],
-)
-def test_other_program_may_share_a_volume(command: c.SingleCommand) -> None:
-    done(settled(database(**WRITERS[0])), command)

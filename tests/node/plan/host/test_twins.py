@@ -1,0 +1,133 @@
+"""A container does not start while its twin, the same program on the same data, may be running."""
+
+from random import Random
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import State, VolumeOptions
+from node.plan.host.agent import HostPlan, plan_host
+from node.plan.host.agent_steps import AgentMemory, Attempt, Create, Start
+from node.plan.leader.placement.staying import _why_writer_stays
+from node.ports import EngineContainer
+from node.state.jobs import ONE_OFF_LABEL
+from node.state.resources.volumes import SHARED_SETTING
+from tests.fakes.states import done, grown, launch, with_service, with_stack
+from tests.node.plan.host.test_agent import FRESH, NOW, exited, make, planned
+from tests.node.state.tables.test_containers import standalone
+
+SERVER: dict[str, Any] = {"data_volumes": ("db:/data",), "requested_host_id": 1}
+NFS: dict[str, Any] = {"volume_options": {"db": VolumeOptions(options={"type": "nfs", "device": ":/db"})}}
+SHARED = {"labels": {"corral.volumes": "shared"}}
+
+
+def pair(first: dict[str, Any], second: dict[str, Any], *, scale: int = 1, feature_level: int = 5) -> State:
+    """The services `db` and `clone`, whose containers are placed and have not started."""
+    state = replace(with_stack(grown(2, feature_level=feature_level)), settings={SHARED_SETTING: "/nfs"})
+    state = planned(with_service(state, "db", scale=scale, launch=launch(**SERVER | first)))
+    return planned(with_service(state, "clone", scale=1, launch=launch(**SERVER | second)), Random(2))
+
+
+def plan(state: State, *have: EngineContainer, host: int = 1, memory: AgentMemory = FRESH) -> HostPlan:
+    result = plan_host(state, host, have, memory, NOW, state_is_current=True)
+    assert not result.failures
+    return result
+
+
+def started(state: State, *have: EngineContainer, **options: Any) -> list[int]:
+    steps = plan(state, *have, **options).actions
+    keys = {each.key for each in steps if isinstance(each, Start) or (isinstance(each, Create) and each.starts)}
+    return [row.id for row in state.containers.values() if row.uuid in keys]
+
+
+def reported(state: State, *have: EngineContainer, host: int = 1) -> State:
+    observations = plan(state, *have, host=host).observations
+    return done(state, c.ReportContainers(node=state.hosts[host].node, observations=observations))
+
+
+def created(state: State, **fields: Any) -> list[EngineContainer]:
+    return [make(row, "created", started=None, **fields) for row in state.containers.values()]
+
+
+@pytest.mark.parametrize("second", [{}, {"data_volumes": ("logs:/logs", "db:/data:rw")}])
+def test_older_of_two_new_twins_starts_and_the_other_says_why_it_waits(second: dict[str, Any]) -> None:
+    state = pair({}, second)
+    assert started(state, *created(state)) == [1]
+    seen = reported(state, *created(state)).containers[2].seen
+    assert (seen.status, "shop_db_1 runs the same program on db" in str(seen.message)) == ("error", True)
+
+
+def test_running_twins_are_left_alone_and_one_returns_after_a_reboot() -> None:
+    state = pair({}, {})
+    rows = state.containers.values()
+    assert not plan(state, *map(make, rows)).actions
+    state = reported(state, *map(make, rows))
+    assert started(state, *map(exited, rows)) == [1]
+    assert reported(state, *map(exited, rows)).containers[2].seen.step_failed
+
+
+def test_twin_waits_through_a_start_and_a_crash_until_the_server_has_stopped() -> None:
+    state = pair({}, {})
+    (waiting, starting), server = created(state), state.containers[2]
+    assert not started(state, waiting, starting, memory=AgentMemory({server.uuid: Attempt(busy=Start)}))
+    state = reported(state, waiting, make(server))
+    assert started(state, waiting, exited(server)) == [2]
+    state = planned(done(state, c.DeactivateService(id=2)))
+    assert not started(state, waiting, make(server))
+    assert started(state, waiting, exited(server)) == [1]
+
+
+def test_upgrade_of_the_server_does_not_release_its_twin() -> None:
+    state = pair({}, {})
+    old, waiting = state.containers[1], created(state)[1]
+    state = reported(state, make(old), waiting)
+    newer = launch(**SERVER, image_uuid="docker:nginx:next", environment={"NEW": "1"})
+    state = planned(done(state, c.UpgradeService(id=1, launch=newer)), Random(3))
+    state = done(state, c.SetContainerDesired(id=1, desired="stopped", why=""))
+    assert 2 not in started(state, exited(old), waiting)
+    state = planned(reported(state, exited(old), waiting), Random(4))
+    assert not started(state, exited(old), waiting, make(state.containers[3]))
+
+
+@pytest.mark.parametrize("storage", [NFS, {"data_volumes": ("/nfs/db:/data",)}])
+def test_twin_on_shared_storage_waits_on_another_host_and_is_not_moved(storage: dict[str, Any]) -> None:
+    state = pair(storage, storage | {"requested_host_id": 2})
+    first, second = created(state)
+    assert (started(state, first), started(state, second, host=2)) == ([1], [])
+    assert not started(reported(state, make(state.containers[2]), host=2), first)
+    assert _why_writer_stays(state, [reported(state, second, host=2).containers[2]])
+
+
+def test_default_command_that_is_spelled_out_makes_a_twin() -> None:
+    state = pair({}, {"command": ("postgres",)})
+    server = make(state.containers[1], command="entry postgres")
+    assert not started(state, server)
+    assert not started(state, server, created(state, command="entry postgres")[1])
+    assert started(state, server, created(state, command="entry psql")[1]) == [2]
+
+
+@pytest.mark.parametrize(("command", "expected"), [(None, [1]), (("psql",), [1, 2])])
+def test_one_off_containers_may_run_the_same_client(command: tuple[str] | None, expected: list[int]) -> None:
+    config = launch(**SERVER, command=command, labels={ONE_OFF_LABEL: "keep"})
+    state = planned(done(done(grown(1), standalone("a", launch=config)), standalone("b", launch=config)))
+    assert started(state, *created(state)) == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "options"),
+    [
+        ({}, {"command": ("worker",)}, {}),
+        ({}, {"environment": {"ROLE": "worker"}}, {}),
+        ({}, {"data_volumes": ("db:/data:ro",)}, {}),
+        ({"data_volumes": ("one:/data", "dumps:/dumps")}, {"data_volumes": ("two:/data", "dumps:/dumps")}, {}),
+        ({}, SHARED, {}),
+        (SHARED, {}, {}),
+        ({}, {}, {"scale": 2}),
+        ({}, {}, {"feature_level": 4}),
+    ],
+)
+def test_others_share_a_volume(first: dict[str, Any], second: dict[str, Any], options: dict[str, int]) -> None:
+    state = pair(first, second, **options)
+    assert started(state, *created(state)) == list(state.containers)
