@@ -6,7 +6,7 @@ container. Replicas of one service are subject to node.state.rules.single_writer
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from node.model import Container, State
+from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, has_ended
@@ -86,10 +86,16 @@ def _is_wanted(row: Container) -> bool:
 
 
 def _is_similar(row: Container, other: Container) -> bool:
-    """Whether `other` has the image and variables of `row`, and another service or none."""
+    """Whether `other` has the image and configuration of `row`, and another service or none."""
     is_own = other.id == row.id or (row.service_id is not None and other.service_id == row.service_id)
     if is_own or not other.launch.data_volumes or other.removed or other.environment_id != row.environment_id:
         return False
     if row.seen.awaits_twin:  # A new tag or variable for the running server must not release its twin.
         return split_image(row.launch.image)[0] == split_image(other.launch.image)[0]
-    return (row.launch.image, row.launch.environment) == (other.launch.image, other.launch.environment)
+    return _configuration(row.launch) == _configuration(other.launch)
+
+
+def _configuration(launch: LaunchConfig) -> tuple[object, ...]:
+    """Return what decides a container's role, besides its command: two web servers may differ only in a file."""
+    read_only = {name for name, writes in sources_of(launch).items() if not writes}
+    return launch.image, launch.environment, set(launch.secret_names), read_only
