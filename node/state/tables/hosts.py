@@ -123,7 +123,7 @@ def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
 def admit_host(txn: Txn, command: AdmitHost) -> Done:
     """Add a joining host, allocate its overlay subnet and count the use of its join token.
 
-    A node that is already a member keeps its host id and subnet.
+    A node that is already a member keeps its host id, its subnet and the records about its volumes.
     """
     if command.feature_level < txn.feature_level:
         message = f"its release has feature level {command.feature_level}, the cluster uses {txn.feature_level}"
@@ -167,6 +167,10 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         volumes=old.volumes if old is not None else (),
         anonymous_volumes=old.anonymous_volumes if old is not None else (),
     )
+    if old is not None and txn.feature_level >= 5:
+        row = msgspec.structs.replace(
+            row, volume_moves=old.volume_moves, holds=old.holds, outdated_volumes=old.outdated_volumes
+        )
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
         drop_lost_keys(txn)

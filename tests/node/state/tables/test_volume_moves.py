@@ -139,3 +139,14 @@ def test_moves_of_a_host_are_bounded() -> None:
     state = on_h1(*((f"v{each}:/v",) for each in range(MAX_MOVES + 1)))
     *allowed, last = (replace(MOVE, uuid=str(each), volumes=(f"v{each}",)) for each in range(MAX_MOVES + 1))
     assert f"at most {MAX_MOVES}" in refusal(done(state, c.Batch(commands=tuple(allowed))), last)
+
+
+def test_host_that_is_admitted_again_keeps_its_moves_and_holds() -> None:
+    state = done(stopping(), admit(1))
+    assert (running(state), state.hosts[1].volume_moves) == ([], stopping().hosts[1].volume_moves)
+
+
+def test_outdated_copy_does_not_become_live_when_its_host_is_admitted_again() -> None:
+    state = on_h1()
+    state = replace(state, hosts=state.hosts | {1: replace(state.hosts[1], outdated_volumes=("db",))})
+    assert running(state) == running(done(state, admit(1))) == []
