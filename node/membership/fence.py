@@ -3,6 +3,8 @@
 Its services run elsewhere by then, perhaps from a backup. Clients that still reach this host would write to a database
 that nobody reads again. Only a peer's statement of a committed removal or recovery fences a host; the mere lack of a
 leader never does. The fence is saved, so it outlasts a reboot during which no peer is reachable.
+
+Workloads of Swarm and Kubernetes are not stopped: Corral can only remove them, which deletes data.
 """
 
 import logging
@@ -17,7 +19,7 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.parts import Part
-from node.plan.host.recovery import generation_of, is_fencing_refusal
+from node.plan.host.recovery import FENCE_EFFECT, generation_of, is_fencing_refusal
 from node.ports import Offload
 from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
@@ -76,7 +78,7 @@ class Fence:
             and not self.is_fenced
             and is_fencing_refusal(why, self._generation(), has_leader=has_leader)
         ):
-            log.error("stopping all containers of this host, and keeping their data: %s", why)
+            log.error("stopping Corral's containers on this host, and keeping their data: %s", why)
             self._record = _FenceRecord(self._generation(), why)
             self._wakeup.set()
             self.on_fenced()
@@ -86,7 +88,7 @@ class Fence:
         if self._record is None or not self.is_fenced:
             return ()
         advice = "to use it again, run `node leave --force`, which keeps its volumes too, and join"
-        return (f"THIS HOST IS FENCED: {self._record.why}; its containers are stopped, and their data kept; {advice}",)
+        return (f"THIS HOST IS FENCED: {self._record.why}; {FENCE_EFFECT}; {advice}",)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Save each new fence, until cancelled."""
