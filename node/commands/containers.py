@@ -5,12 +5,13 @@ service's primary container. An `address` is an IP on the overlay network, or No
 `why` is a reason for users and logs.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import ContainerConfig, ContainerStatus, PortBinding
+from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -104,6 +105,8 @@ class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fie
     why: str
     kills: bool = False
     """Whether to kill the container immediately, even if it is already being stopped."""
+    ends_wait: Annotated[bool, Since(5)] = False
+    """Whether to clear `Container.waits_for`, so that the container may start."""
 
 
 class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

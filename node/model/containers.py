@@ -158,6 +158,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """The `started` time of a run that is to be killed at once.  Later runs get their stop timeout again."""
     healthy_run: Annotated[int, Since(5)] = 0
     """The value of `seen.starts` in the last run that was healthy; recorded when the container stops being healthy."""
+    waits_for: Annotated[int | None, Since(5)] = None
+    """The id of a predecessor with an anonymous volume. While this is set, the container is created but not started."""
 
     @property
     def starts_by_itself(self) -> bool:

@@ -124,6 +124,10 @@ def test_drain_keeps_a_container_that_writes_its_first_data_when_it_stops(cluste
         eventually(has_settled, "only the container without data has moved", timeout=30)
         assert cluster.inside("h2", "late_saves_1", "cat", snapshot).stdout == "saved\n"
         assert cluster.inside("h2", "late_redis_1", "redis-cli", "get", "key").stdout == "kept\n"
+        # Docker rounds `until` down to whole seconds, so it must lie in the future.
+        events = "docker events --since 10m --until=-2s --filter event=start --format {{.Actor.Attributes.name}}"
+        started = cluster.lab.exec("h1", events.split()).stdout.split()
+        assert [name for name in started if "late" in name] == ["r-late_plain_1"], "no empty replacement has served"
     finally:
         cluster.node("h1", "host", "activate", "h2")
         cluster.node("h1", "stack", "rm", "late", "--yes")

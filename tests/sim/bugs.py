@@ -267,6 +267,13 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "a replacement starts before its predecessor's volume is judged",
+        "node.plan.host.agent",
+        " and row.waits_for is None",
+        "",
+        SERVICES,
+    ),
+    Bug(
         "data in an anonymous volume ties no container",
         "node.plan.leader.placement.staying",
         "    return next(iter(row.anonymous_volumes), None)",
@@ -1200,7 +1207,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "old container stops before the new one is made",
         UPGRADES,
-        "return row.seen.status in PREPARED or row.seen.external_id is not None",
+        "return is_prepared(plan, wanted)",
         "return True",
         SERVICES,
     ),
@@ -1403,8 +1410,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "drain moves all containers at once",
         "node.plan.leader.services.migration",
-        "max(1, service.scale // BATCH_DIVISOR) - len(moving))",
-        "service.scale)",
+        "_move_limit(plan, service, waiting, counting.values()) - len(moving)",
+        "service.scale",
         SERVICES,
     ),
     Bug(

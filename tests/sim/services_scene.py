@@ -503,7 +503,12 @@ class ServicesStory:
         (row,) = (row for row in self.world.rows() if row.service_id == other)
         machine = self.world.machines[(row.host_id or 0) - 1]
         self._ask(c.DrainHost(id=machine.id))
-        await self._until(lambda: (other, 1) in self._serving(machine), "the server stays on a drained host", 60)
+        if WRITTEN_AT_STOP in volumes:
+            for _ in range(40):
+                await self._wait(1)
+                self._require((other, 1) not in self._serving(machine), "an empty replacement serves")
+        else:
+            await self._until(lambda: (other, 1) in self._serving(machine), "the server stays on a drained host", 60)
         await self._wait(20)
         stays = [each.id for each in self.world.rows() if each.service_id == other] == [row.id]
         self._require(stays == (WRITTEN_AT_STOP in volumes), "a move misjudges what the stop has written")

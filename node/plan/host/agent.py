@@ -485,7 +485,7 @@ def _next_step(
             timeout=stop_timeout_of(there),
             why=f"{row.title} is to be stopped",
         )
-    may_start = not is_held and (shared is None or shared.may_start)
+    may_start = not is_held and row.waits_for is None and (shared is None or shared.may_start)
     if there is None:
         return _plan_creation(state, row, attempt, starts=may_start) if shared is None or shared.is_complete else None
     if shared is not None and not shared.fits(there):

@@ -9,7 +9,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from node.model import Container, Host, LaunchConfig, SlotVolume
+from node.model import Container, Host, LaunchConfig, Sidekick, SlotVolume
 from node.state.resources.volumes import MAX_NAME, anonymous_data, may_lose_data, trim_volumes
 from node.state.rules.affinity import is_global
 
@@ -31,6 +31,14 @@ def inherits_volume(launch: LaunchConfig, path: str) -> bool:
     """Whether a new container gets the anonymous volume that its slot has at this path."""
     taken = (*(each.split(":")[1] for each in launch.data_volumes if ":" in each), *launch.tmpfs)
     return not may_lose_data(launch) and path not in map(posixpath.normpath, taken)
+
+
+def may_leave_data(old: Iterable[Container], launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> bool:
+    """Whether one of `old` has an anonymous volume, written or not, that its successor with this config must get."""
+    configs = {"": launch} | {each.name: each.launch for each in sidekicks}
+    heirs = {name for name, each in configs.items() if not may_lose_data(each)}
+    rows = (row for row in old if row.sidekick in heirs and not may_lose_data(row.launch))
+    return any(row.anonymous_volumes or row.seen.has_unwritten_volumes for row in rows)
 
 
 def slot_number(launch: LaunchConfig, number: int | None) -> int:

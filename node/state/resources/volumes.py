@@ -270,6 +270,11 @@ def without_volumes(host: Host, names: Collection[str]) -> Host:
     return msgspec.structs.replace(host, volumes=tuple(each for each in host.volumes if each[0] not in gone))
 
 
+def allows_overlap(new: Iterable[LaunchConfig]) -> bool:
+    """Whether a label lets a unit with these configs use its volumes together with its predecessor."""
+    return any(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new)
+
+
 def why_old_stops_first(
     old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str]
 ) -> str | None:
@@ -280,7 +285,7 @@ def why_old_stops_first(
     paths of the old containers' anonymous volumes with data. The result is always None if one of `new` has the label
     `corral.start_first=always`.
     """
-    if any(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new):
+    if allows_overlap(new):
         return None
     later = any(writes for launch in new for writes in sources_of(launch).values())
     both = (name for launch in old for name, writes in sources_of(launch).items() if writes and later)

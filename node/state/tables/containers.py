@@ -45,10 +45,12 @@ from node.state.resources.reservations import capacity_of, reserved_by, reserved
 from node.state.resources.slot_volumes import (
     inherit_slot_volumes,
     limit_anonymous_volumes,
+    may_leave_data,
     record_left_volumes,
     slot_number,
 )
 from node.state.resources.volumes import (
+    allows_overlap,
     local_data,
     why_old_stops_first,
     with_volumes_of,
@@ -164,10 +166,25 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     txn.put(row)
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
     _add_sidekicks(txn, command, row, predecessors)
+    for old in sorted(predecessors, key=lambda each: each.id):
+        _hold_successor(txn, service, old, row)
     if predecessors or txn.table(Host)[command.placement.host_id].anonymous_volumes:
         for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
             _inherit_anonymous_volumes(txn, part, slot_number(service.launch, part.number), predecessors)
     return Done("container", row.id)
+
+
+def _hold_successor(txn: Txn, service: Service, old: Container, new: Container) -> None:
+    """Set `waits_for` in the unit of `new`, a later container in the slot of `old`, if `old` may leave data for it."""
+    if txn.feature_level < 5 or old.desired == "removed" or not may_leave_data([old], new.launch, service.sidekicks):
+        return
+    # On one host both have the same volume, and the agent keeps them apart unless the upgrade starts first.
+    starts_first = service.upgrade is not None and service.upgrade.start_first
+    is_unsafe = starts_first and not allows_overlap(launches_of(new.launch, service.sidekicks))
+    is_successor = new.replaces in (None, *(part.id for part in txn.allocations.unit_of(old)))
+    if is_successor and (is_unsafe or old.host_id != new.host_id):
+        for part in sorted(txn.allocations.unit_of(new), key=lambda each: each.id):
+            txn.put(msgspec.structs.replace(part, waits_for=old.id))
 
 
 def _inherit_anonymous_volumes(txn: Txn, row: Container, number: int, predecessors: Iterable[Container]) -> None:
@@ -359,6 +376,8 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
         if each is row or command.desired != "running" or each.launch.start_on_create:
             txn.put(_with_desired(txn, each, command.desired, _job_stop(txn, unit, each, command.desired)))
     for each in sorted(unit, key=lambda each: each.id):
+        if command.ends_wait:
+            txn.put(msgspec.structs.replace(txn.table(Container)[each.id], waits_for=None))
         if command.kills:
             txn.put(msgspec.structs.replace(txn.table(Container)[each.id], killed_start=each.seen.started))
         _remember_volumes(txn, txn.table(Container)[each.id])
@@ -366,9 +385,12 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
 
 
 def _job_stop(txn: Txn, unit: Collection[Container], row: Container, desired: str) -> JobStop:
+    """Return the new `job_stop` of `row`.  A stop that a replacement waits for is the planner's, not a user's."""
     if desired != "stopped" or row.service_id is None:
         return ""
-    return row.job_stop if row.desired == "stopped" else kind_of_stop(txn.table(Service)[row.service_id], unit, row)
+    kind = row.job_stop if row.desired == "stopped" else kind_of_stop(txn.table(Service)[row.service_id], unit, row)
+    awaited = (each.waits_for for each in txn.allocations.by_service[row.service_id].values())
+    return "" if kind == "by-hand" and not {part.id for part in unit}.isdisjoint(awaited) else kind
 
 
 def _with_desired(
@@ -446,8 +468,17 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             _remember_volumes(txn, observed)
         if seen.starts and not row.seen.starts:
             _forget_other_copies(txn, observed)
+        if seen.has_unwritten_volumes and not row.seen.has_unwritten_volumes:
+            _hold_early_successors(txn, observed)
         _note_end(txn, observed)
     return Done("host", host.id)
+
+
+def _hold_early_successors(txn: Txn, old: Container) -> None:
+    """Hold back the unstarted replacements that were added before the volumes of `old` were known."""
+    for new in list(txn.allocations.by_service.get(old.service_id or 0, {}).values()):
+        if new.number == old.number and new.create_index > old.create_index and not (new.sidekick or new.seen.starts):
+            _hold_successor(txn, txn.table(Service)[old.service_id or 0], old, new)
 
 
 def _clear_never_ran(txn: Txn, row: Container) -> None:
@@ -522,25 +553,13 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     if names := local_data(row.launch):
         txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names, exists))
     service = txn.table(Service).get(row.service_id or 0)
-    if row.anonymous_volumes and service is not None and service.state != "removing" and not _is_discarded(txn, row):
+    if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
         txn.put(
             record_left_volumes(
                 txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists
             )
         )
-
-
-def _is_discarded(txn: Txn, row: Container) -> bool:
-    """Whether `row` was to replace a container on another host, which has stayed because it has the slot's data."""
-    return (
-        txn.feature_level >= 5
-        and not is_global(row.launch.labels)
-        and any(
-            old.number == row.number and old.host_id != row.host_id and old.id < row.id and old.anonymous_volumes
-            for old in txn.allocations.by_service[row.service_id or 0].values()
-        )
-    )
 
 
 def _forget_other_copies(txn: Txn, row: Container) -> None:

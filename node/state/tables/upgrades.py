@@ -47,7 +47,8 @@ from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
-from node.state.resources.volumes import anonymous_paths, shared_folders, why_old_stops_first
+from node.state.resources.slot_volumes import may_leave_data
+from node.state.resources.volumes import allows_overlap, anonymous_paths, shared_folders, why_old_stops_first
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
@@ -154,7 +155,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     upgrade = Upgrade(
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
-        start_first=command.start_first and _may_overlap(txn, row, launches_of(launch, sidekicks)),
+        start_first=command.start_first and _may_overlap(txn, row, launch, sidekicks),
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,
@@ -245,10 +246,12 @@ def _serves(txn: Txn, rows: list[Container]) -> bool:
     )
 
 
-def _may_overlap(txn: Txn, service: Service, new: tuple[LaunchConfig, ...]) -> bool:
+def _may_overlap(txn: Txn, service: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> bool:
     """Whether new containers may run beside the old ones."""
     rows = txn.allocations.by_service.get(service.id, {}).values()
-    old = (row.launch for row in rows)
+    old, new = (row.launch for row in rows), launches_of(launch, sidekicks)
+    if txn.feature_level >= 5 and may_leave_data(rows, launch, sidekicks):
+        return allows_overlap(new)
     return why_old_stops_first(old, new, anonymous_paths(rows)) is None
 
 

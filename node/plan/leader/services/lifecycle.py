@@ -22,6 +22,7 @@ from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.dependencies import wait_for_dependencies
 from node.plan.leader.services.failing import move_failing
 from node.plan.leader.services.global_services import depends_on_neighbours, keep_on_each_host
+from node.plan.leader.services.handover import end_waits
 from node.plan.leader.services.migration import migrate
 from node.plan.leader.services.moving import reschedule_lost
 from node.plan.leader.services.recovery import replace_unhealthy
@@ -90,6 +91,7 @@ def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> S
     if plan.mark != mark:
         return "next plan"  # Their slots are free then.
     if STATE_TRAITS[service.state].runs:
+        end_waits(plan, service, rows)
         is_failing = yield from move_failing(plan, service, rows)
         if plan.mark != mark:
             return "next plan"

@@ -1,8 +1,8 @@
 """Migrates containers to other hosts, for a drain or for rebalancing, by starting the replacement first.
 
 The old container is removed only once its replacement is ready, so a service never drops below its scale. If the move
-is canceled before that, the replacement is removed instead. A container with an unwritten anonymous volume is stopped
-before it is removed, and stays if its shutdown has written data there.
+is canceled before that, the replacement is removed instead. A container with an anonymous volume is the exception: it
+stops before its replacement starts (`handover.py`).
 """
 
 from collections.abc import Iterable
@@ -13,9 +13,10 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_unit_pinned
 from node.plan.leader.services.recovery import BATCH_DIVISOR
-from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_reachable, removal
+from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_prepared, is_reachable, removal
 from node.state.jobs import has_ended
-from node.state.resources.volumes import anonymous_data, may_lose_data
+from node.state.resources.slot_volumes import may_leave_data
+from node.state.resources.volumes import anonymous_data
 from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
 
@@ -37,10 +38,10 @@ def migrate(
         old = counting.get(new.replaces or 0)
         if old is None:
             continue
-        if old.desired == "removed" or new.desired == "removed":
+        if old.desired == "removed" or (new.desired == "removed" and not _has_handed_over(plan, service, old, new)):
             is_over = old.desired == "removed" and new.desired != "removed"
             del counting[old.id if is_over else new.id]
-            moving |= {old.id} if is_over and _still_runs(plan, old) else set()
+            moving |= {old.id} if (_still_runs(plan, old) if is_over else is_reachable(plan, new)) else set()
             continue
         moving.add(old.id)
         del counting[_advance_move(plan, service, old, new).id]
@@ -52,32 +53,49 @@ def migrate(
                 plan.emit(DelayMove(id=row.id, why=why_not))
         waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
         if waiting:
-            requeue = yield from _begin(plan, service, waiting, max(1, service.scale // BATCH_DIVISOR) - len(moving))
+            count = _move_limit(plan, service, waiting, counting.values()) - len(moving)
+            requeue = yield from _begin(plan, service, waiting, count)
     return list(counting.values()), requeue
+
+
+def _move_limit(plan: PlanBuilder, service: Service, waiting: list[Container], rows: Iterable[Container]) -> int:
+    """Return how many containers may move at a time.  A move that stops first needs all other containers ready."""
+    parts = (part for row in waiting for part in plan.allocations.unit_of(row))
+    ready = (row.desired != "removed" and not _is_arriving(plan, row) for row in rows)
+    must_wait = may_leave_data(parts, service.launch, service.sidekicks) and sum(ready) < service.scale
+    return 0 if must_wait else max(1, service.scale // BATCH_DIVISOR)
 
 
 def _advance_move(plan: PlanBuilder, service: Service, old: Container, new: Container) -> Container:
     """Plan the next step of the move from `old` to `new`, and return the container that does not count for now."""
-    unit = plan.allocations.unit_of(old)
-    may_write = any(part.seen.has_unwritten_volumes and not may_lose_data(part.launch) for part in unit)
-    has_data, is_steady = any(map(anonymous_data, unit)), service.state in STEADY_STATES
-    extra = _pick_redundant(plan, old, new)
-    if old.desired == "stopped" and is_steady and (may_write or has_data):
-        if not has_data and any(_still_runs(plan, part) for part in unit):
+    extra, is_steady = _pick_redundant(plan, old, new), service.state in STEADY_STATES
+    if new.waits_for is not None:
+        if not is_steady:
+            extra = new  # An upgrade would take the stop for its own. The move begins again afterwards.
+        elif is_prepared(plan, new) and (extra is not new or old.desired == "stopped"):
+            if old.desired == "running":
+                why = f"{old.title} moves to {_host_of(plan, new)}, unless it writes data when it stops"
+                plan.emit(SetContainerDesired(id=old.id, desired="stopped", why=why))
             return old
-        extra = new if has_data or not has_settled(plan, new) else old
-        if extra is new:
-            plan.emit(SetContainerDesired(id=old.id, desired="running", why=f"the move of {old.title} is canceled"))
-    elif extra is old and may_write and is_reachable(plan, old):
-        if is_steady:
-            why = f"{old.title} moves to {_host_of(plan, new)}, unless it writes data when it stops"
-            plan.emit(SetContainerDesired(id=old.id, desired="stopped", why=why))
+    elif _has_handed_over(plan, service, old, new):
+        # The replacement may have served, so there is no way back. `old` is kept so that its drain waits.
+        if is_steady and new.desired != "removed" and _is_arriving(plan, new):
             return old
-        extra = new  # An upgrade would take the stop for its own. The move begins again afterwards.
+        extra = old
     if extra is not None:
         why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
         plan.emit(removal(extra, f"{extra.title} {why}"))
     return extra or new
+
+
+def _has_handed_over(plan: PlanBuilder, service: Service, old: Container, new: Container) -> bool:
+    """Whether `old` was stopped first, and its replacement `new` has been allowed to start."""
+    unit = (part for part in plan.allocations.unit_of(old) if not part.anonymous_volumes)
+    return old.desired == "stopped" and new.waits_for is None and may_leave_data(unit, new.launch, service.sidekicks)
+
+
+def _is_arriving(plan: PlanBuilder, row: Container) -> bool:
+    return not has_settled(plan, row) and not is_leaving(plan.state.hosts, row)
 
 
 def _pick_redundant(plan: PlanBuilder, old: Container, new: Container) -> Container | None:

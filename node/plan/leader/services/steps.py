@@ -194,6 +194,12 @@ def _part_has_started(row: Container) -> bool:
     return row.desired == row.seen.status == "running" or _part_has_settled(row)
 
 
+def is_prepared(plan: PlanBuilder, row: Container) -> bool:
+    """Whether Docker has created a unit.  A part that failed to start counts: it may need its predecessor's port."""
+    parts = (part for part in plan.allocations.unit_of(row) if part.desired == "running")
+    return all(part.seen.status in ("created", "exited", "running") or part.seen.external_id for part in parts)
+
+
 def is_reachable(plan: PlanBuilder, row: Container) -> bool:
     """Whether a container's host is up and its Docker responds."""
     host = plan.state.hosts.get(row.host_id) if row.host_id is not None else None

@@ -4,7 +4,8 @@ Each slot (position in the service) has at most two containers. The *wanted* con
 one in an upgrade, the old one in a rollback. The *other* container is being replaced, and is kept until the upgrade is
 finished. On the same host, the replacement is created while its predecessor runs, so that a missing image causes no
 downtime, and starts once the predecessor has stopped. On another host, or with `start_first`, the predecessor stops
-once the replacement runs. A plan first gives each slot its `Phase`, then acts on the phases.
+once the replacement runs, unless it has an anonymous volume (`handover.py`). A plan first gives each slot its `Phase`,
+then acts on the phases.
 """
 
 from collections.abc import Iterable
@@ -30,19 +31,16 @@ from node.plan.leader.services.steps import (
     fill_slots,
     find_problem,
     has_settled,
+    is_prepared,
     is_reachable,
     removal,
     set_status,
     why_unit_stays,
 )
-from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import anonymous_data
+from node.state.resources.slot_volumes import may_leave_data
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
 from node.state.units import launches_of
-
-PREPARED = frozenset({"created", "exited", "running"})
-"""Statuses which prove that a container was created, so that its image and settings are valid."""
 
 Phase = Literal["waiting", "swapping", "done", "lost"]
 """The progress of one slot.
@@ -103,8 +101,6 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
             plan.emit(removal(row, f"scale of {service.name} is {service.scale}"))
     slots = slots[: service.scale]
     yield
-    if service.state in ("upgrading", "canceling-upgrade") and _return_to_data(plan, slots):
-        return "next plan"
     match service.state:
         case "upgrading" if upgrade.roll_back_after_ms is not None:
             return (yield from _replace_with_deadline(plan, service, upgrade, slots))
@@ -116,29 +112,6 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
             return _finish(plan, service, upgrade, rows, slots)
         case _:
             return (yield from _maintain_scale(plan, service, upgrade, slots))
-
-
-def _return_to_data(plan: PlanBuilder, slots: Iterable[Slot]) -> bool:
-    """Undo replacements on another host whose predecessor has written its first data since; return True if any.
-
-    Some programs write only when they stop. The slot's next replacement is then placed beside that data.
-    """
-    mark = plan.mark
-    for slot in slots:
-        new, old = slot.wanted, slot.other
-        if new and old and new.host_id != old.host_id and _lacks_data_of(plan, new, old):
-            why = f"{old.title} has written data on its host"
-            plan.emit(removal(new, why))
-            plan.emit(SetContainerDesired(id=old.id, desired="running", why=why))
-    return plan.mark != mark
-
-
-def _lacks_data_of(plan: PlanBuilder, new: Container, old: Container) -> bool:
-    """Whether the unit `old` has anonymous data that the unit `new` should have inherited, and `new` has none."""
-    paths = {part.sidekick: anonymous_data(part) for part in plan.allocations.unit_of(old)}
-    unit = plan.allocations.unit_of(new)
-    inherits = any(inherits_volume(part.launch, path) for part in unit for path in paths.get(part.sidekick, ()))
-    return inherits and not any(map(anonymous_data, unit))
 
 
 def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Iterable[Container]) -> list[Slot]:
@@ -308,19 +281,14 @@ def _next_batch_at(upgrade: Upgrade, slots: Iterable[Slot]) -> int:
 def _may_stop(plan: PlanBuilder, upgrade: Upgrade, wanted: Container, other: Container) -> bool:
     """Whether the old container of a slot may stop now."""
     starts_first = upgrade.start_first and _ports_of(plan, wanted).isdisjoint(_ports_of(plan, other))
-    if wanted.desired == "stopped" or starts_first or wanted.host_id != other.host_id:
+    if wanted.waits_for is None and (wanted.desired == "stopped" or starts_first or wanted.host_id != other.host_id):
         return _serves(plan, wanted)
-    return all(_is_prepared(row) for row in plan.allocations.unit_of(wanted) if row.desired == "running")
+    return is_prepared(plan, wanted)
 
 
 def _ports_of(plan: PlanBuilder, row: Container) -> set[tuple[int, str, str]]:
     """Return the ports that a unit has on its host: two units with the same one cannot run at once."""
     return {(port.public, port.protocol, port.bind) for part in plan.allocations.unit_of(row) for port in part.ports}
-
-
-def _is_prepared(row: Container) -> bool:
-    """Whether a container is there.  One that failed to start may need the port of the old one, so it counts too."""
-    return row.seen.status in PREPARED or row.seen.external_id is not None
 
 
 def _stop(service: Service, row: Container) -> SetContainerDesired:
@@ -357,9 +325,9 @@ def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container
     if old is None or old.host_id is None:
         return search.place()
     why = why_unit_stays(plan, old) and _why_new_one_stays(plan, service, old)
-    if upgrade.start_first and why is None:
-        return search.place()
     unit = plan.allocations.unit_of(old)
+    if upgrade.start_first and why is None and not may_leave_data(unit, service.launch, service.sidekicks):
+        return search.place()
     givers = address_donors(service, unit) if service.launch.network_mode == "managed" else ()
     with (
         plan.allocations.lending_ports(() if upgrade.start_first else unit),
