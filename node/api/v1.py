@@ -26,6 +26,7 @@ from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.calls.times import format_time
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
 from node.api.definitions.definition import Definition, Effect, Role
+from node.api.definitions.projects import PROJECT
 from node.api.definitions.stack_plans import (
     DRY_RUN,
     IF_PLAN,
@@ -409,7 +410,9 @@ class Api:
         command = await change.command(self._node.access) if callable(change.command) else change.command
         who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
         is_restricted = role_for(call, change.definition) == "restricted"
-        command = _with_fields(command, who=who, is_restricted=is_restricted)
+        # An environment is not inside the request's scope, and its definition judges the changes to it.
+        confinement = call.confinement if change.definition is not PROJECT and call.state.feature_level >= 5 else None
+        command = _with_fields(command, who=who, is_restricted=is_restricted, confinement=confinement)
         try:
             if asks_for_plan(call):
                 plan = await plan_stack(call, command)

@@ -14,6 +14,7 @@ from node.api.calls.call import NodeContext
 from node.api.definitions.definition import Values
 from node.api.definitions.stacks import redeploy_values
 from node.api.definitions.webhooks import PATH, WebhookRow, find_webhook
+from node.auth.access import authenticate_issuer, confinement_of, effective_role
 from node.auth.keys import secret_matches
 from node.commands import RedeployStack
 from node.http.server.errors import JSON, ApiError, unavailable_error
@@ -74,10 +75,9 @@ class Webhooks:
             # A stale state could miss a revocation, or show a redeploy as pending that has already begun.
             await node.linearizable_read(READ_TIMEOUT)
             row = self._find(request)
-            is_new = not is_requested(row.stack, is_restricted=row.hook.is_confined)
-            if is_new:
-                who = f"webhook {row.hook.name}"
-                await node.replica.submit(RedeployStack(id=row.stack.id, who=who, is_restricted=row.hook.is_confined))
+            command = self._command_for(row)
+            if is_new := not is_requested(row.stack, is_restricted=command.is_restricted):
+                await node.replica.submit(command)
         except RefusedError as refused:
             error = ApiError(refused.code, str(refused))
         except Unavailable as missing:
@@ -88,6 +88,20 @@ class Webhooks:
             return next_number(stack) - (stack.redeploy_request is None)
         self._audit(request, row, error.status, is_new=False)
         raise error
+
+    def _command_for(self, row: WebhookRow) -> RedeployStack:
+        """Return the request for a redeploy with the current rights of the webhook's creator; raises RefusedError."""
+        state, environment_id = self._node.replica.state, row.stack.environment_id
+        creator = authenticate_issuer(row.hook.issuer, state, self._node.now_ms())
+        if (role := effective_role(creator, state, environment_id)) in (None, "readonly"):
+            advice = "`node stack webhook create STACK` makes a new one"
+            raise RefusedError("Forbidden", f"the creator of this webhook may no longer change the stack: {advice}")
+        return RedeployStack(
+            id=row.stack.id,
+            who=f"webhook {row.hook.name}",
+            is_restricted=row.hook.is_confined or role == "restricted",
+            confinement=confinement_of(creator, state, environment_id),
+        )
 
     def _audit(self, request: Request, row: WebhookRow, status: int, *, is_new: bool) -> None:
         now = self._node.now_ms()

@@ -13,9 +13,10 @@ from typing import Literal
 from node.auth.container_keys import authenticate_container, key_holder
 from node.auth.keys import SALT_BYTES, hash_certificate, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
-from node.model import Account, ApiKey, AuthType, Container, MemberRole, State
+from node.model import Account, ApiKey, AuthType, Confinement, Container, Issuer, MemberRole, State
+from node.state.confinement import allows_host_privileges
 from node.state.site_access import has_site_access
-from node.state.tables.members import find_account
+from node.state.tables.members import find_account, roles_in, strongest
 
 MAX_AUTHORIZATION_CHARS = 4096
 BEARER_USER = "X-API-BEARER="
@@ -64,6 +65,8 @@ class Caller:
     """The member role that limits a caller of the kind `environment`; None if it has no limit, or is another kind."""
     container_id: int | None = None
     """The container whose API key was presented."""
+    stack_id: int | None = None
+    """The only stack that a caller of the kind `environment` may change; None if it has no such limit."""
 
     @property
     def is_unproven(self) -> bool:
@@ -115,9 +118,35 @@ def reauthenticate(caller: Caller, state: State, now_ms: int) -> Caller:
     if caller.container_id is not None:
         return _container_caller(key_holder(state, caller.container_id), state) or ANONYMOUS
     if caller.key_id is not None:
-        key = state.api_keys.get(caller.key_id)
-        return (_key_caller(key, state, now_ms) if key is not None and key.state == "active" else None) or ANONYMOUS
+        return key_caller(state.api_keys.get(caller.key_id), state, now_ms) or ANONYMOUS
     return caller if state.cluster.open_access else ANONYMOUS
+
+
+def authenticate_issuer(issuer: Issuer | None, state: State, now_ms: int) -> Caller:
+    """Return the creator of a key or a webhook as it would call now; ANONYMOUS if its account or key has ended."""
+    if issuer is None:
+        return Caller("admin")
+    if issuer.account_id is None:
+        return key_caller(state.api_keys.get(issuer.key_id or 0), state, now_ms) or ANONYMOUS
+    account = find_account(state, issuer.account_id)
+    return (account and _account_caller(account, state, now_ms)) or ANONYMOUS
+
+
+def effective_role(caller: Caller, state: State, environment_id: int) -> MemberRole | None:
+    """Return a caller's role in an environment, or None.  Administrators and keys without a role count as owners."""
+    if caller.kind == "admin" or (caller.kind == "environment" and caller.environment_id == environment_id):
+        return caller.role or "owner"
+    return None if caller.account_id is None else strongest(roles_in(state, caller.account_id, environment_id))
+
+
+def confinement_of(caller: Caller, state: State, environment_id: int | None) -> Confinement | None:
+    """Return a caller's limits in an environment; None if it may have privileges on hosts, or acts outside of any."""
+    if caller.kind == "admin" or environment_id is None:
+        return None
+    environment = state.environments.get(environment_id)
+    if caller.stack_id is None and environment is not None and allows_host_privileges(state, environment):
+        return None
+    return Confinement(stack_id=caller.stack_id)
 
 
 def _verify_credentials(
@@ -130,7 +159,7 @@ def _verify_credentials(
     if credentials.is_for_metrics:
         access, _, secret = value.strip().partition(":")
         pair = (access, secret) if scheme.lower() == "bearer" else _parse_basic(scheme, value)
-        return pair and _key_caller(_verify_api_key(pair, state, reads_metrics=True), state, now_ms)
+        return pair and key_caller(_verify_api_key(pair, state, reads_metrics=True), state, now_ms)
     if scheme.lower() == "bearer":
         token = value.strip()
     elif credentials.authorization is not None:
@@ -138,7 +167,7 @@ def _verify_credentials(
         if pair is None:
             return None
         if not pair[0].startswith(BEARER_USER):
-            holder = _key_caller(_verify_api_key(pair, state), state, now_ms)
+            holder = key_caller(_verify_api_key(pair, state), state, now_ms)
             return holder or _container_caller(authenticate_container(*pair, state, lasting), state)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
     elif credentials.certificate is not None:
@@ -146,7 +175,7 @@ def _verify_credentials(
         key = next(
             (row for row in state.api_keys.values() if row.secret_hash == stored and row.state == "active"), None
         )
-        return _key_caller(key, state, now_ms)
+        return key_caller(key, state, now_ms)
     if not token or len(token) > MAX_TOKEN_CHARS:
         return None
     session = read_session(keys, token, cluster_id=state.cluster.id, now_ms=now_ms)
@@ -165,8 +194,12 @@ def _account_caller(account: Account, state: State, now_ms: int, **more: object)
     return Caller("admin" if account.kind == "admin" else "user", account_id=account.id, **more)  # type: ignore[arg-type]
 
 
-def _key_caller(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
-    if key is None:
+def key_caller(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
+    """Return the caller that holds an API key, or None if the key does not work now.
+
+    An environment's key has its own role or its issuer's current one, whichever is weaker.
+    """
+    if key is None or key.state != "active" or (key.expires is not None and now_ms >= key.expires):
         return None
     if key.account_id is not None:
         account = find_account(state, key.account_id)
@@ -176,7 +209,12 @@ def _key_caller(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
     environment = state.environments.get(key.environment_id)
     if environment is None or environment.state != "active":
         return None
-    return Caller("environment", key.environment_id, key_id=key.id, role=key.role)
+    limit = effective_role(authenticate_issuer(key.issuer, state, now_ms), state, environment.id)
+    stack = state.stacks.get(key.stack_id or 0)
+    if limit is None or (key.stack_id is not None and (stack is None or stack.removed is not None)):
+        return None
+    role = key.role if strongest([limit, key.role or "owner"]) == limit else limit
+    return Caller("environment", key.environment_id, key_id=key.id, role=role, stack_id=key.stack_id)
 
 
 def _container_caller(row: Container | None, state: State) -> Caller | None:

@@ -1,15 +1,16 @@
 """The base class of commands, which are the changes of the cluster state that the Raft log records."""
 
 import sys
-from typing import TYPE_CHECKING, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
 
-from node.model import Table
+from node.model import Confinement, Table
+from node.model.features import Since
 
 
 class CommandType(msgspec.StructMeta):
-    """Metaclass that adds the fields `who` and `is_restricted` to each command.
+    """Metaclass that adds the fields `who`, `is_restricted` and `confinement` to each command.
 
     Command itself cannot have them: many commands inherit the fields of a second struct, and Python allows slots from
     one base class only.
@@ -18,7 +19,8 @@ class CommandType(msgspec.StructMeta):
     def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
         if bases != (msgspec.Struct,):
             fields = {**_annotations_in(namespace), "who": str, "is_restricted": bool}
-            namespace.update(__annotations__=fields, who="", is_restricted=False)
+            fields["confinement"] = Annotated[Confinement | None, Since(5)]
+            namespace.update(__annotations__=fields, who="", is_restricted=False, confinement=None)
         return super().__new__(cls, name, bases, namespace, **config)
 
 
@@ -68,3 +70,5 @@ class Command(
         """The requester, as shown in the history of the changed resources; empty if the cluster acts by itself."""
         is_restricted: bool = False
         """Whether the requester has the `restricted` role, so that node.state.protection must check the change."""
+        confinement: Confinement | None = None
+        """Set if the requester has no privileges on hosts, so that node.state.confinement must check the change."""

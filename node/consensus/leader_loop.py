@@ -17,6 +17,7 @@ from node.commands import Batch, SealCaKey, SingleCommand
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import RefusedError, State, host_of_node
+from node.model.hosts import VOTE_LABEL
 from node.parts import Part
 from node.plan.host.problems import nodes_with_problems, read_only_nodes
 from node.plan.leader.builder import Failure
@@ -47,11 +48,6 @@ RETRY_AFTER = 0.5
 """Seconds to wait after planning has failed or none of the planned commands took effect."""
 SEAL_TIMEOUT = 2.0
 """Seconds that a follower waits for a command that gives a voter its encrypted copy of the CA key."""
-VOTE_LABEL = "corral.vote"
-"""The host label with which an operator influences the choice of Raft voters.
-
-With `yes`, the host is preferred as a voter. With `no`, it loses its vote as soon as another host can replace it.
-"""
 TRANSFER_RETRY_INTERVAL = 10.0
 """Seconds between a drained leader's attempts to transfer leadership; during each it takes no changes."""
 REMOVAL_GRACE = 1.0

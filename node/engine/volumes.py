@@ -32,8 +32,8 @@ def ensure_volumes(client: docker.APIClient, launch: LaunchConfig, *, is_confine
 
     Raises EngineError if a volume exists with other options, because Docker would use it silently.
 
-    `is_confined` means that a restricted user wrote the launch config. Then any existing volume with an undeclared
-    driver or options is refused too.
+    `is_confined` means that a user without privileges on hosts wrote the launch config. Then any existing volume with
+    an undeclared driver or options is refused too.
     """
     for name in launch.named_volumes:
         wanted = launch.volume_options.get(name, VolumeOptions())
@@ -50,8 +50,8 @@ def ensure_volumes(client: docker.APIClient, launch: LaunchConfig, *, is_confine
         if is_confined and driver == "local" and not wanted.options and _may_expose_host_path(found):
             raise EngineError(
                 "invalid",
-                f"its host has the volume {name} with a driver or options, and a restricted member has written this "
-                "launch config: use another name, or ask an owner or a member to declare them in volumeOptions",
+                f"its host has the volume {name} with a driver or options, and a user without host privileges has "
+                "written this launch config: use another name, or ask an administrator to declare its volumeOptions",
             )
 
 

@@ -1,9 +1,10 @@
 """Rows of environments, their members, join tokens and API keys."""
 
-from typing import ClassVar, Literal
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.orchestration import Orchestration, SwarmRecord
 from node.model.row import Row
 from node.model.secret_purposes import token_purpose
@@ -13,6 +14,22 @@ DEFAULT_ENVIRONMENT_ID = 5
 """Rancher's `1a5`, the environment that exists from the first start; ids below it are reserved accounts."""
 
 MemberRole = Literal["owner", "member", "restricted", "readonly"]
+"""The roles in an environment, from the strongest to the weakest."""
+
+
+class Confinement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The limits of a requester who has no privileges on hosts; see node.state.confinement."""
+
+    stack_id: int | None = None
+    """The only stack that the requester may change; None if there is no such limit."""
+
+
+class Issuer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The account or key that created an environment's key or a webhook, and whose current rights limit it."""
+
+    account_id: int | None = None
+    key_id: int | None = None
+    """The environment's API key that was the creator; None if `account_id` is set."""
 
 
 class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -26,7 +43,7 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     creator: int | None = None
     """The account that created the environment. While it has no hosts, it counts against this account's quota.
 
-    Unlike an owner, the creator cannot be changed.
+    Its owners cannot change this. It is cleared when an administrator allows host privileges.
     """
     orchestration: Orchestration = "cattle"
     chosen_at: int = 0
@@ -38,6 +55,8 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     kubernetes_image_prefix: str = ""
     """This and `kubernetes_version` are user overrides.  Empty keeps what is running, or at first Corral's default."""
     swarm: SwarmRecord | None = None
+    is_confined: Annotated[bool, Since(5)] = False
+    """Whether its members and keys have no privileges on hosts.  False in environments that release 0.4 has created."""
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -77,6 +96,12 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Whether it opens only `/metrics`."""
     proxy_for: int | None = None
     """If set, the key works only at this environment's Kubernetes or Swarm proxy."""
+    expires: Annotated[int | None, Since(5)] = None
+    """When the key stops working, in epoch milliseconds; None if it never does."""
+    stack_id: Annotated[int | None, Since(5)] = None
+    """The only stack that an environment's key may change; None if there is no such limit."""
+    issuer: Annotated[Issuer | None, Since(5)] = None
+    """Who created an environment's key; None for an administrator without an account, and for keys of release 0.4."""
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -19,6 +19,8 @@ KERNEL_LABEL = "io.rancher.host.linux_kernel_version"
 KVM_LABEL = "io.rancher.host.kvm"
 FACT_LABELS = frozenset({DOCKER_LABEL, KERNEL_LABEL, KVM_LABEL})
 """Labels of a host that no one sets: they follow from its facts."""
+VOTE_LABEL = "corral.vote"
+"""The label by which administrators say whether a host should be a Raft voter: `yes` or `no`."""
 NAME_LABEL = "corral.host"
 """A pseudo-label with which placement rules match a host's name."""
 

@@ -4,9 +4,12 @@ The tags are those of the services' images, and a build is the exact image behin
 milliseconds.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
+
+from node.model.environments import Issuer
+from node.model.features import Since
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -19,6 +22,8 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     created: int = 0
     is_confined: bool = False
     """Whether a user with the role `restricted` created the webhook, which then has only that role's rights."""
+    issuer: Annotated[Issuer | None, Since(5)] = None
+    """Who created the webhook; None for an administrator without an account, and for webhooks of release 0.4."""
 
 
 class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

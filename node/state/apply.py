@@ -19,6 +19,7 @@ from node import commands as c
 from node.commands import AnyCommand, Batch, InitCluster, Proposal, SingleCommand
 from node.model import Change, Container, Done, Refused, RefusedError, Result, State
 from node.state.clock import next_time
+from node.state.confinement import check_confined
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
 from node.state.indexes import Indexes, is_counter_update
@@ -176,6 +177,8 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
         protection = txn.influences.protection if command.is_restricted else None
+        if protection is None and command.confinement is not None:
+            protection = txn.influences.host_protection
         done = HANDLERS[type(command)](txn, command)
         if (
             protection is not None
@@ -211,7 +214,10 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
     system_stacks.check_system_stack(txn, command, txn.changed_since(before))
     sync_selected_links(txn, txn.changed_since(before))
     if protection is not None:
-        protection.check(txn.view(), txn.changed_since(before))
+        if command.is_restricted:
+            protection.check(txn.view(), txn.changed_since(before))
+        if command.confinement is not None:
+            check_confined(txn.view(), protection, command.confinement, txn.changed_since(before))
         for row in newly_confined(txn.changed_since(before)):
             txn.put(row)
     domains.settle_domains(txn, command, txn.changed_since(before))

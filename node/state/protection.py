@@ -62,7 +62,9 @@ _EDGE_FIELDS: Mapping[type, Any] = {
 }
 """The fields that can change the edges of a row."""
 _HOST: Asset = ("service", 0, "")
-"""The root of the graph: it has an edge to each privileged service and container, and to each load balancer."""
+"""The root of the graph that has an edge to each privileged service and container."""
+_KEYS: Asset = ("balancer", 0, "")
+"""The root of the graph that has an edge to each load balancer."""
 
 
 def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
@@ -79,9 +81,14 @@ def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
 
 
 def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
-    """Yield the fields that give a row privileges on its host, with their values."""
+    """Yield the fields that give a row privileges on its host or the keys of all domains, with their values."""
     if isinstance(row, Service) and is_built_in_balancer(row):
         yield "builtIn", "with the keys of all domains"
+    yield from host_privileges_of(row)
+
+
+def host_privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
+    """Yield the fields that give a row privileges on its host, with their values."""
     for launch in launches_in(row):
         yield from host_privileges(launch)
         if row.host_volume and row.host_volume in launch.named_volumes:
@@ -91,8 +98,8 @@ def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
 def newly_confined(written: Iterable[tuple[Any, Any]]) -> list[Service | Container]:
     """Return copies with `is_confined` set of the services and containers that got a new launch config.
 
-    `written` has the (old, new) rows of a restricted member's command. The flag makes hosts refuse volumes that could
-    expose the host, since only a host knows whether a volume name refers to one of its folders.
+    `written` has the (old, new) rows of a restricted or confined requester. The flag makes hosts refuse volumes that
+    could expose the host, since only a host knows whether a volume name refers to one of its folders.
     """
     return [
         msgspec.structs.replace(new, is_confined=True)
@@ -157,7 +164,7 @@ def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     if not shared and not is_privileged and not edges:
         return edges  # A stand-alone container that nothing leads to.
     edges |= {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
-    return {*edges, (_HOST, owner)} if is_privileged else edges
+    return {*edges, (_HOST if any(host_privileges_of(row)) else _KEYS, owner)} if is_privileged else edges
 
 
 def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
@@ -170,7 +177,7 @@ def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
         used += (("certificate", each, "") for each in certificate_ids(row.balancer))
         used += (("selector", row.environment_id, each) for each in _selectors(row) if each)
         used += _ports(row) if is_built_in_balancer(row) else ()
-    return {(_HOST, balancer), *((balancer, each) for each in used)}
+    return {(_KEYS, balancer), *((balancer, each) for each in used)}
 
 
 def _touched(state: State, row: object) -> Iterator[Asset]:
@@ -193,6 +200,10 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
             yield from _touched(state, state.registries.get(row.registry_id))
         case m.PullTask():
             yield _image(row.environment_id, row.image)
+        case m.VolumeTask():
+            yield from _touched(state, state.containers.get(row.container_id))
+            yield from (("volume", row.environment_id, base_volume_name(each.name)) for each in row.volumes)
+            yield from (("service", each.service_id, "") for each in row.volumes)
 
 
 def _moves_tag(launch: LaunchConfig) -> bool:
@@ -201,7 +212,7 @@ def _moves_tag(launch: LaunchConfig) -> bool:
 
 
 class Protection(msgspec.Struct, frozen=True):
-    """The assets that are read-only for restricted members in one state."""
+    """The assets that are read-only for restricted members, or for confined requesters, in one state."""
 
     reasons: Mapping[Asset, Asset]
     """Protected asset → the first privileged service, container or load balancer that it can influence."""
@@ -210,6 +221,10 @@ class Protection(msgspec.Struct, frozen=True):
         """Return why `row` is read-only for restricted members, or None. `state` supplies the names in the message."""
         if isinstance(row, m.ApiKey) and row.role not in ("restricted", "readonly"):
             return f"this key has more rights than your role restricted: {ASK}"
+        return self.why_protected(state, row, "your role restricted", ASK)
+
+    def why_protected(self, state: State, row: object, who: str, advice: str) -> str | None:
+        """Return why `who` may only read `row`, ending with `advice`; None if `row` influences nothing protected."""
         asset = next((each for each in _touched(state, row) if each in self.reasons), None) if self.reasons else None
         if asset is None:
             return None
@@ -218,7 +233,7 @@ class Protection(msgspec.Struct, frozen=True):
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
         power = "can read private keys" if reason[0] == "balancer" else "has privileges on its host"
-        return f"{subject} {power}, so your role restricted may only read it: {way}{ASK}"
+        return f"{subject} {power}, so {who} may only read it: {way}{advice}"
 
     def check(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
         """Raise RefusedError unless a restricted member may make the changes in `written`, given as (old, new) rows.
@@ -227,7 +242,7 @@ class Protection(msgspec.Struct, frozen=True):
         written row is itself privileged or touches a protected asset, and both cases are refused.
         """
         written = list(written)
-        rows = [row for pair in written if not _is_harmless(*pair) for row in pair if row is not None]
+        rows = [row for pair in written if not is_harmless(*pair) for row in pair if row is not None]
         for row in rows:
             if not isinstance(row, _CHECKED_TYPES):
                 raise RefusedError("Forbidden", f"your role restricted changes no {m.TABLE_OF[type(row)]}: {ASK}")
@@ -280,7 +295,8 @@ def _schedules_of(row: Service | Container) -> list[dict[str, str]]:
     return [found for each in launches if (found := backup_labels(each.labels))]
 
 
-def _is_harmless(old: Any, new: Any) -> bool:
+def is_harmless(old: Any, new: Any) -> bool:
+    """Return whether the change of a row from `old` to `new` is bookkeeping, which any requester may cause."""
     if isinstance(old, m.Host) and new is not None:  # It remembers the volumes of removed containers.
         return bool(old == msgspec.structs.replace(new, volumes=old.volumes, anonymous_volumes=old.anonymous_volumes))
     return isinstance(old or new, _HARMLESS)
@@ -307,7 +323,8 @@ class InfluenceGraph:
         """Asset → what can influence it → how many rows say so."""
         self._waiting: dict[tuple[type, int], tuple[Any, Any]] = {}
         """Written rows: as the edges have them, and as they are."""
-        self._protection: Protection | None = None
+        self._found: dict[tuple[Asset, ...], Protection] = {}
+        """The cached results of `_reachable_from`, by their roots."""
         for row in rows:
             self.replace(None, row)
         self._catch_up()
@@ -342,23 +359,32 @@ class InfluenceGraph:
         elif not targets:
             del self._edges[source]
         is_other = not (known and known + change)
-        if is_other and self._protection and (source == _HOST or source in self._protection.reasons):
-            self._protection = None
+        if is_other and any(source in roots or source in found.reasons for roots, found in self._found.items()):
+            self._found = {}
 
     @property
     def protection(self) -> Protection:
-        """The assets that can influence anything privileged; computed in time proportional to their number."""
+        """The assets that can influence anything privileged, or get at the keys of a load balancer."""
+        return self._reachable_from(_HOST, _KEYS)
+
+    @property
+    def host_protection(self) -> Protection:
+        """The assets that can influence anything with privileges on a host."""
+        return self._reachable_from(_HOST)
+
+    def _reachable_from(self, *roots: Asset) -> Protection:
+        """Return the assets to which paths lead from `roots`; computed in time proportional to their number."""
         self._catch_up()
-        if self._protection is None:
-            reasons = {root: root for root in sorted(self._edges.get(_HOST, ()))}
-            for root in list(reasons):
-                waiting = [root]
+        if roots not in self._found:
+            reasons = {each: each for each in sorted(each for root in roots for each in self._edges.get(root, ()))}
+            for reason in list(reasons):
+                waiting = [reason]
                 while waiting:
                     found = [each for each in self._edges.get(waiting.pop(), ()) if each not in reasons]
-                    reasons |= dict.fromkeys(found, root)
+                    reasons |= dict.fromkeys(found, reason)
                     waiting += found
-            self._protection = Protection(reasons)
-        return self._protection
+            self._found[roots] = Protection(reasons)
+        return self._found[roots]
 
 
 class ProtectionCache:
@@ -371,10 +397,17 @@ class ProtectionCache:
 
     def protection_in(self, state: State) -> Protection:
         """Return the assets that are read-only for restricted members in `state`."""
+        return self._graph_of(state).protection
+
+    def host_protection_in(self, state: State) -> Protection:
+        """Return the assets that are read-only for confined requesters in `state`."""
+        return self._graph_of(state).host_protection
+
+    def _graph_of(self, state: State) -> InfluenceGraph:
         self._follow(self._services, state.services)
         self._follow(self._containers, state.containers)
         self._services, self._containers = state.services, state.containers
-        return self._influences.protection
+        return self._influences
 
     def _follow(self, old: Mapping[int, Any], new: Mapping[int, Any]) -> None:
         if old is not new:

@@ -15,6 +15,15 @@ ACCOUNT_TYPE = "rancher_id"
 """The identity type of the cluster's own accounts, as opposed to a provider's users and groups."""
 RESTRICTED = "site access is restricted: ask to be made a member of an environment"
 """The error message for a user who is denied site access."""
+CREATORS_SETTING = "environment.creators"
+"""The name of the setting that says who may create environments: one of CREATORS."""
+CREATORS = ("admins", "users")
+"""The values of that setting, the default first.  With `users`, every account may, as in Rancher."""
+
+
+def may_users_create_environments(state: State) -> bool:
+    """Return whether accounts other than administrators may create environments, and get one at their first login."""
+    return state.settings.get(CREATORS_SETTING) == "users"
 
 
 def active_provider(tables: State | Txn) -> LoginProvider | None:
@@ -89,6 +98,6 @@ def has_site_access(tables: State | Txn, account: Account, now_ms: int) -> bool:
         return True
     if {*map(identity_key, provider.allowed)} & {*map(identity_key, (external.identity, *external.groups))}:
         return True
-    # Everybody can make an environment, so one's own does not count.
+    # Users may be allowed to create environments, so their own do not count.
     environments = tables.table(Environment)
     return any(environments[row.environment_id].creator != account.id for row in memberships_of(tables, account.id))

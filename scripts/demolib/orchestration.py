@@ -116,6 +116,7 @@ class Tour:
     def be_refused(self, stage: Stage) -> None:
         stage.run(DESK, f"echo '{PASSWORD}' | node access-control enable local --username {ADMIN} --password-stdin")
         stage.run(DESK, "echo 'pw of carol' | node account create carol --password-stdin")
+        stage.run(DESK, "node env update prod --host-privileges --yes")
         stage.run(DESK, "node env add-member prod carol --role readonly")
         home = "HOME=/run/carol"
         stage.run(DESK, f"{home} node ctx add office --url {stage.world.url(DESK)}")

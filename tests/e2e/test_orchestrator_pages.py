@@ -98,7 +98,8 @@ def pages(orchestration: str, tmp_path: Path) -> Iterator[tuple[Page, Page]]:
     with own_lab(LAB, 2, with_kubernetes=orchestration == "kubernetes") as lab:
         cluster = Cluster(lab)
         found(cluster)
-        assert cluster.api("h1", "PUT", "/v1/projects/1a5", {"orchestration": orchestration}).status == 200
+        body = {"orchestration": orchestration, "allowHostPrivileges": True}
+        assert cluster.api("h1", "PUT", "/v1/projects/1a5", body).status == 200
         with logged_in(cluster, tmp_path) as both:
             yield both
 

@@ -119,6 +119,7 @@ def be_refused_as_readonly(swarm: Swarm) -> None:
         ("carol", ("account", "create")),
     ):
         lab.exec("h2", ["node", *words, login, "--password-stdin"], input=f"pw of {login}\n")
+    cluster.node("h2", "env", "update", "Default", "--host-privileges", "--yes")
     cluster.node("h2", "env", "add-member", "Default", "carol", "--role", "readonly")
     account = next(row for row in cluster.api("h2", "GET", "/v1/accounts").body["data"] if row["name"] == "carol")
     key = cluster.api("h2", "POST", "/v1/apikeys", {"accountId": account["id"]}).body

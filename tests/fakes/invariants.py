@@ -231,6 +231,7 @@ def check_indexes(indexes: Indexes, state: State) -> None:
     fresh, tables = indexes_of(state), (state.stacks.values(), state.services.values())
     assert contents(indexes.allocations(())) == contents(fresh.allocations(()))
     assert indexes.influences((), ()).protection == fresh.influences((), ()).protection
+    assert indexes.influences((), ()).host_protection == fresh.influences((), ()).host_protection
     assert vars(indexes.named((), ())) == vars(fresh.named(*tables))
     assert vars(indexes.domain_claims(tables[1])) == vars(fresh.domain_claims(()))
     named, again = (each.service_ports(tables[1]).by_environment for each in (indexes, fresh))

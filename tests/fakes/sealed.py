@@ -45,13 +45,15 @@ class KeyHolder:
         return row.secret is not None and open_bytes(PRIVATE, row.secret, file_purpose(row.uuid)) == value
 
 
-class EmptyRepository:
-    """Opens any repository, and finds no snapshot."""
+class FixedRepository:
+    """Opens any repository, and finds the `snapshots` that a test has put there."""
+
+    snapshots: Sequence[VolumeSnapshot] = ()
 
     async def list_snapshots(
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
     ) -> Sequence[VolumeSnapshot]:
-        return ()
+        return self.snapshots
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,8 @@ from node.commands import (
     Observation,
     ReportContainers,
     ReportPull,
+    SetSetting,
+    UpdateEnvironment,
 )
 from node.config import FEATURE_LEVEL
 from node.model import (
@@ -62,6 +64,10 @@ def group_of(leader: NodeId, voters: Sequence[NodeId]) -> ConsensusView:
 def launch(**fields: object) -> LaunchConfig:
     """A launch config of nginx with the fields given, named as in Python."""
     return msgspec.structs.replace(LaunchConfig(image_uuid="docker:nginx:1.8-alpine"), **fields)
+
+
+ALLOW_HOST_PRIVILEGES = UpdateEnvironment(id=DEFAULT_ENVIRONMENT_ID, allows_host_privileges=True)
+LET_USERS_CREATE_ENVIRONMENTS = SetSetting(name="environment.creators", value="users")
 
 
 def found(*, network: str = "10.42.0.0/16", bits: int = 24, feature_level: int = FEATURE_LEVEL) -> State:

@@ -364,7 +364,7 @@ async def test_folder_behind_a_volume_is_reported_and_kept_from_restricted_membe
     def confined(said: dict[str, Any]) -> ContainerSpec:
         return replace(spec_of("busybox:latest", "r-confined", CLUSTER, said=said), is_confined=True)
 
-    with pytest.raises(EngineError, match="a restricted member"):
+    with pytest.raises(EngineError, match="without host privileges"):
         await engine.create(confined({"data_volumes": ("etc:/data",)}))
     for said in ({"data_volumes": ("plain:/data",)}, with_volume("etc", type="none", o="bind", device="/etc")):
         await engine.remove(await engine.create(confined(said)))

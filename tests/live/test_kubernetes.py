@@ -185,6 +185,7 @@ def test_logs_port_forward_helm_and_scale(kube: Kube) -> None:
 def test_a_readonly_member_looks_and_is_refused_the_rest(kube: Kube) -> None:
     kube.sh("h1", "echo 'pw of admin' | node access-control enable local --username admin --password-stdin")
     kube.sh("h1", "echo 'pw of carol' | node account create carol --password-stdin")
+    kube.cluster.node("h1", "env", "update", "Default", "--host-privileges", "--yes")
     kube.cluster.node("h1", "env", "add-member", "Default", "carol", "--role", "readonly")
     fetch = "node kubernetes config --context carol --env Default >/etc/carol.conf"
     add = "node ctx add carol --url http://h2:8080"

@@ -251,6 +251,13 @@ BUGS: tuple[Bug, ...] = (
         "None",
         ONLY_STATE,
     ),
+    Bug(
+        "what a confined member writes is not judged",
+        "node.state.apply",
+        "protection = txn.influences.host_protection",
+        "pass",
+        ONLY_STATE,
+    ),
     # Data.
     Bug(
         "a host does not report anonymous volumes",

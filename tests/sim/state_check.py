@@ -114,9 +114,9 @@ class StateChecker:
                     self._end_sessions(command, before)
                 untold = self.history.find_untold(proposal, command, came, before, state)
                 self.require(untold is None, str(untold))
-                if command.is_restricted and before is not None and len(commands) == 1:
+                if (command.is_restricted or command.confinement) and before is not None and len(commands) == 1:
                     is_same = _privileged(before) == _privileged(state)
-                    self.require(is_same, f"a restricted member's {type(command).__name__} changed what has privileges")
+                    self.require(is_same, f"an unprivileged {type(command).__name__} changed what has privileges")
                 if before is not None and proposal.id not in self.confused:
                     known_entries = self.planned_after.get(proposal.id)
                     seen = self.states[known_entries - 1] if known_entries else before

@@ -18,7 +18,17 @@ from node.auth.sessions import Session
 from node.commands import SingleCommand
 from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
-from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, Domain, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    TABLES,
+    Confinement,
+    Domain,
+    HealthCheck,
+    HostFacts,
+    LaunchConfig,
+    Sidekick,
+    State,
+)
 from node.state.rules.privileges import PULL_LABEL
 from node.state.service_states import ServiceAction, states_allowing
 from node.state.units import PRIMARY_LAUNCH_CONFIG
@@ -264,6 +274,7 @@ FIELDS: dict[str, Draw] = {
     "why": one_of("a person"),
     "who": one_of("", "alice", "bob"),
     "is_restricted": lambda wisher: wisher.rng.random() < 0.1,
+    "confinement": lambda wisher: Confinement() if wisher.rng.random() < 0.1 else None,
     "ClaimHost.start": one_of("s1", "s2", "s3"),
     "ClaimHost.place": one_of("here", "there"),
     "ClaimHost.known": one_of((), ("s1",), ("s2", "s3")),

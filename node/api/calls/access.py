@@ -32,7 +32,7 @@ from node.model import Account, LoginProvider, Password, RefusedError, SealedSec
 from node.model.sealing import seal_secret
 from node.ports import Replica, Unavailable
 from node.state.secrets import keys_of
-from node.state.site_access import RESTRICTED, is_unlisted_user
+from node.state.site_access import RESTRICTED, is_unlisted_user, may_users_create_environments
 from node.state.tables.accounts import MAX_LOGIN, PROVIDER_SETTING
 from node.state.tables.members import find_account, is_member
 
@@ -160,7 +160,7 @@ class Access:
         """Log in with a local password and return the new session; raise ApiError 401 for wrong credentials.
 
         `code` is `user:password`, `cookie` the device cookie, and `second_factor` a TOTP or recovery code.
-        An account that is a member of no environment gets a new environment of its own.
+        An account that is a member of no environment gets a new environment of its own, if it may create one.
         """
         state = self._replica.state
         login, colon, password = code.partition(":")
@@ -226,7 +226,7 @@ class Access:
         """Return a session for a user whom a provider has authenticated; raise RefusedError if access is denied.
 
         A draft provider becomes active, and the user an administrator: pass a draft only at an administrator's request.
-        An account that is a member of no environment gets a new environment of its own.
+        An account that is a member of no environment gets a new environment of its own, if it may create one.
         """
         identity, groups = stored_identity(person.identity), stored_groups(person)
         # Refused commands take room in the log too, and everybody has an account at GitHub.
@@ -287,8 +287,9 @@ class Access:
         return verdict.is_right
 
     async def _ensure_default_environment(self, account: Account, login: str) -> None:
-        """Give an account without any membership a project of its own."""
-        if is_member(self._replica.state, account.id):
+        """Give an account without any membership a project of its own, if it may create one."""
+        state = self._replica.state
+        if is_member(state, account.id) or not (account.kind == "admin" or may_users_create_environments(state)):
             return
         uuids = [f"{self._rng.getrandbits(128):032x}" for _ in range(2)]
         name = f"{login[: MAX_LOGIN - 16]}-Default"

@@ -17,7 +17,7 @@ from node.api.calls.access import Access
 from node.api.derived.index import Index
 from node.api.operations import NodeOperations
 from node.api.sockets.merged_logs import MergedLogs
-from node.auth.access import Caller
+from node.auth.access import Caller, confinement_of
 from node.auth.ring import SigningKeys
 from node.capabilities.alerts.dispatcher import AlertSender
 from node.capabilities.balancers.counters import BalancerCounters
@@ -37,12 +37,15 @@ from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.repositories import Repositories
 from node.capabilities.volumes.inventory import VolumeInventory
 from node.config import PlainHttp
+from node.http.server.errors import ApiError
 from node.model import (
     AuditEntry,
+    Confinement,
     State,
 )
 from node.network.names.lookups import Lookups
 from node.ports import ConsensusView, MemberView, Offload, Replica
+from node.state.confinement import needs_privileges
 from protocol.ids import NodeId
 from protocol.join import Endpoint
 
@@ -187,6 +190,16 @@ class Call:
     @property
     def keys(self) -> SigningKeys:
         return self.node.keys
+
+    @property
+    def confinement(self) -> Confinement | None:
+        """The caller's limits in `scope`; None if it may have privileges on hosts."""
+        return confinement_of(self.caller, self.state, self.scope)
+
+    def require_host_privileges(self, environment_id: int, what: str, field: str) -> None:
+        """Raise 403 for `field` if the caller is confined in an environment; the message begins with `what`."""
+        if (confinement := confinement_of(self.caller, self.state, environment_id)) is not None:
+            raise ApiError("Forbidden", needs_privileges(what, confinement), field=field)
 
     def owns(self, environment_id: int | None) -> bool:
         """Whether the caller may see rows of this environment (None: of no environment).

@@ -14,12 +14,12 @@ from node.api.calls.browser import SESSION_COOKIE, is_browser
 from node.api.calls.call import Urls
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Role
-from node.api.definitions.rights import VIEWABLE, strongest
+from node.api.definitions.rights import VIEWABLE
 from node.auth.access import Caller, Credentials, authenticate_caller
 from node.http.server.errors import ApiError
 from node.http.server.messages import Request
 from node.model import State
-from node.state.tables.members import roles_in
+from node.state.tables.members import roles_in, strongest
 
 CHALLENGE = ("WWW-Authenticate", 'Basic realm="Enter API access key and secret key as username and password"')
 """The header of a 401 response that asks for HTTP basic authentication."""

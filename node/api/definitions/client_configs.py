@@ -2,7 +2,7 @@
 
 Such files end up in other systems, so the key works only at the Kubernetes or Swarm proxy of this environment
 (`project` in the API).  The key belongs to the caller's account and always has that account's current role.  If the
-caller has no account, the key belongs to the environment.
+caller has no account, the key is the environment's or an administrator's, like the caller.
 """
 
 import base64
@@ -14,7 +14,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.api.definitions.keys import url_for_hosts
+from node.api.definitions.keys import issuer_of, url_for_hosts, why_no_delegation
 from node.auth.keys import hash_certificate, new_api_key
 from node.commands import CreateApiKey
 from node.config import api_url, client_context_name
@@ -111,7 +111,7 @@ async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
         stored, files = key.stored, {"config": config}
     command = CreateApiKey(
         uuid=call.new_uuid(),
-        environment_id=row.id if account_id is None else None,
+        environment_id=call.caller.environment_id,
         account_id=account_id,
         name="docker" if is_docker else "kubectl",
         description=f"only for {url}"[:255],
@@ -119,13 +119,9 @@ async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
         secret_hash=stored,
         role=call.caller.role,
         proxy_for=row.id,
+        issuer=issuer_of(call) if account_id is None else None,
     )
     return ClientConfig(name, url, (await call.node.replica.submit(command)).id, files)
-
-
-def _why_forbidden(call: Call, row: Environment) -> str | None:
-    is_container = call.caller.container_id is not None
-    return "the key of a container makes no keys, which would outlive it: ask a member" if is_container else None
 
 
 CLIENT_CONFIG_ACTION = Action(
@@ -134,6 +130,6 @@ CLIENT_CONFIG_ACTION = Action(
     output=CLIENT_CONFIG.id,
     answer=_make,
     when=lambda call, row: row.orchestration != "cattle",
-    why_forbidden=_why_forbidden,
+    why_forbidden=lambda call, row: why_no_delegation(call, "keys"),
     status=200,
 )

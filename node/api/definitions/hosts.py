@@ -34,6 +34,7 @@ from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.http.server.errors import ApiError
 from node.model import FACT_LABELS, Container, Host
+from node.model.hosts import VOTE_LABEL
 from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
@@ -122,6 +123,9 @@ def _values(call: Call, row: Host) -> Values:
 
 def _update(call: Call, row: Host, data: Input) -> UpdateHost:
     labels = data.get("labels")
+    if labels is not None and labels.get(VOTE_LABEL) != row.labels.get(VOTE_LABEL) and call.caller.kind != "admin":
+        why = f"voters hold the cluster's CA key, so only administrators change the label {VOTE_LABEL}: ask one"
+        raise ApiError("Forbidden", why, field="labels")
     return UpdateHost(
         id=row.id,
         name=data.get("name"),

@@ -27,7 +27,7 @@ from node.api.definitions.definition import Action, Creation, Definition, Input,
 from node.api.definitions.field_flags import CREATE, NULLABLE, FieldFlag
 from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
-from node.auth.access import Caller
+from node.auth.access import Caller, authenticate_issuer, effective_role, key_caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
@@ -35,7 +35,7 @@ from node.http.server.errors import ApiError
 from node.installation.wheels import digests
 from node.membership.join_script.script import render_join_command
 from node.membership.join_script.user_data import render_user_data
-from node.model import ApiKey, JoinToken, host_of_node
+from node.model import ApiKey, Issuer, JoinToken, MemberRole, host_of_node
 from node.model.secret_purposes import token_purpose
 from node.plan.tokens import TokenCreator, new_token_uuid, why_invalid
 from node.ports import Unavailable
@@ -52,25 +52,84 @@ _LOOPBACK = ("localhost", "127.", "[::1]")
 
 
 def _key_values(call: Call, row: ApiKey) -> Values:
-    values = common_values(row, kind="apiKey", owner=row.environment_id or row.account_id, state=row.state)
-    return {**values, "publicValue": row.public, "secretValue": None, "metricsOnly": row.metrics_only}
+    owner, holder = row.environment_id or row.account_id, key_caller(row, call.state, call.now)
+    why = _why_refused(call, row) if holder is None and row.state == "active" else None
+    return {
+        **common_values(row, kind="apiKey", owner=owner, state=row.state),
+        "createdBy": row.issuer
+        and (format_id("account", row.issuer.account_id) or format_id("apiKey", row.issuer.key_id)),
+        "expires": row.expires,
+        "metricsOnly": row.metrics_only,
+        "publicValue": row.public,
+        "role": (holder or row).role,
+        "secretValue": None,
+        "stackId": format_id("environment", row.stack_id),
+        "whyRefused": why,
+    }
+
+
+def _why_refused(call: Call, row: ApiKey) -> str:
+    if row.expires is not None and call.now >= row.expires:
+        return "it has expired"
+    if (
+        effective_role(authenticate_issuer(row.issuer, call.state, call.now), call.state, row.environment_id or 0)
+        is None
+    ):
+        return "its creator has no access any more"
+    return "its account, environment or stack is not active"
+
+
+def why_no_delegation(call: Call, what: str) -> str | None:
+    """Return why the caller may not create credentials, which the message calls `what`; None if it may."""
+    if call.caller.container_id is not None:
+        return f"the key of a container makes no {what}, which would outlive it: ask a member"
+    key = call.state.api_keys.get(call.caller.key_id or 0)
+    if key is not None and (key.expires or key.stack_id or (key.issuer and key.issuer.key_id)):
+        return f"a key that expires, is for one stack or was made by a key makes no {what}: log in, or ask a member"
+    return None
+
+
+def issuer_of(call: Call) -> Issuer | None:
+    """Return the source of the rights of a key or a webhook that the caller creates in an environment."""
+    caller = call.caller
+    if call.state.feature_level < 5 or (caller.kind == "admin" and caller.account_id is None):
+        return None
+    return Issuer(key_id=caller.key_id) if caller.account_id is None else Issuer(account_id=caller.account_id)
+
+
+def _read_role(call: Call, wanted: MemberRole | None) -> MemberRole | None:
+    if call.role == "restricted" and wanted == "member":
+        raise ApiError(
+            "Forbidden", "a key has at most the role of its creator: choose restricted or readonly", field="role"
+        )
+    return wanted or ("restricted" if call.role == "restricted" else None)
+
+
+def _check_limits(call: Call, environment_id: int | None, data: Input) -> None:
+    for field in ("role", "stackId") if environment_id is None else ():
+        if data.get(field) is not None:
+            why = f"the key of an account has all its rights: create a key in an environment to set {field}"
+            raise ApiError("InvalidOption", why, field=field)
+    if data.get("stackId") is not None:
+        stack = call.state.stacks.get(data["stackId"])
+        if stack is None or stack.removed is not None or stack.environment_id != environment_id:
+            raise ApiError("InvalidReference", "there is no such stack: see `node stack ls`", field="stackId")
 
 
 def _create_key(call: Call, data: Input) -> Creation:
-    """Outside of environments, a key belongs to its creator's account; administrators may name another account or a
-    project.
+    """Create a key of the request's environment, or else of the caller's account.
 
-    An environment's key has all rights there, regardless of its creator; but keys of restricted members have only their
-    rights.
+    Outside of environments, administrators may name another account or an environment.
     """
-    if call.caller.container_id is not None:
-        raise ApiError("Forbidden", "the key of a container makes no keys, which would outlive it: ask a member")
+    if (why := why_no_delegation(call, "keys")) is not None:
+        raise ApiError("Forbidden", why)
     key = new_api_key(call.rng)
     environment_id, account_id = call.scope, None
     if call.scope is None:
         wanted = data.get("accountId") if call.caller.kind == "admin" else None
         environment_id = wanted if wanted in call.state.environments else None
         account_id = None if environment_id is not None else wanted or call.caller.account_id
+    _check_limits(call, environment_id, data)
     command = CreateApiKey(
         uuid=call.new_uuid(),
         environment_id=environment_id,
@@ -79,7 +138,10 @@ def _create_key(call: Call, data: Input) -> Creation:
         description=data.get("description"),
         public=key.access,
         secret_hash=key.stored,
-        role="restricted" if call.role == "restricted" else None,
+        role=_read_role(call, data.get("role")),
+        expires=_check_expiry(call, data.get("expires")),
+        stack_id=data.get("stackId"),
+        issuer=None if environment_id is None else issuer_of(call),
         metrics_only=bool(data.get("metricsOnly")),
     )
     return Creation(command, {"secretValue": key.secret})
@@ -221,6 +283,22 @@ API_KEY = Definition(
     fields={
         **common_fields(CREDENTIAL_STATES),
         "accountId": _ACCOUNT,
+        "createdBy": define(
+            "string", NULLABLE, description="the id of the account or key whose current rights limit this key"
+        ),
+        "expires": define("date", CREATE | NULLABLE, description="when the key stops working; null for never"),
+        "role": define(
+            "enum",
+            CREATE | NULLABLE,
+            options=("member", "restricted", "readonly"),
+            description="the role of an environment's key, never above its creator's; null for no limit",
+        ),
+        "stackId": define(
+            "reference[environment]",
+            CREATE | NULLABLE,
+            description="the only stack that the key may change; it can still read the whole environment",
+        ),
+        "whyRefused": define("string", NULLABLE, description="why an active key does not work; null if it does"),
         "metricsOnly": define("boolean", CREATE, default=False, description="whether the key can only read /metrics"),
         "publicValue": define("string", NULLABLE, max_length=4096),
         "secretValue": define("password", NULLABLE, max_length=4096, is_once=True),

@@ -15,8 +15,8 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, REQUIRED
-from node.api.definitions.streams import HOLDER, SocketAccess
-from node.auth.access import Caller
+from node.api.definitions.streams import HOLDER, SocketAccess, holder_of
+from node.auth.access import confinement_of, effective_role
 from node.capabilities.images.plan import find_image_users
 from node.http.server.errors import ApiError
 from node.model import Environment, Host, State
@@ -24,7 +24,6 @@ from node.model.local_images import MAX_NAME, BuildOptions, is_image_name
 from node.peers.stream_messages import AddImage, RemoveImage
 from node.ports import EngineError
 from node.runtime.slices import in_slices
-from node.state.tables.members import roles_in
 
 IMAGE = "image"
 """The name of the ticket claim that holds the host and the build or push request."""
@@ -135,25 +134,34 @@ def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> Soc
     return SocketAccess("imagesocket/", {IMAGE: claim}, longest="args", environment_id=row.environment_id)
 
 
+def _privileged_option(options: Mapping[str, Any]) -> str | None:
+    """Return an option by which a build acts as the host: in its network, or by having root fetch a URL."""
+    return "network" if options.get("network") == "host" else "remote" if options.get("remote") else None
+
+
 def _build(call: Call, row: Host, data: Input) -> SocketAccess:
     options = {key: value for key, value in data.items() if value and key != "name"}
+    if field := _privileged_option(options):
+        call.require_host_privileges(row.environment_id, f"a build with this {field}", field)
     try:
         return _ticket(call, row, data["name"], msgspec.convert(options, BuildOptions))
     except msgspec.ValidationError as error:
         raise ApiError("InvalidFormat", str(error)) from None
 
 
-def why_no_build(state: State, claims: Mapping[str, Any]) -> str | None:
+def why_no_build(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
     """Return why the holder of a ticket may no longer build or push images, or None if that is still allowed.
 
     `claims` are the ticket's claims.  The holder's role is looked up again in `state`, because it may have changed
-    since the ticket was issued.  Only users are checked: administrators and keys of environments always pass.
+    since the ticket was issued.
     """
-    caller = msgspec.convert(claims[HOLDER]["caller"], Caller)
-    if caller.kind != "user" or caller.account_id is None:
-        return None
-    roles = roles_in(state, caller.account_id, claims[HOLDER]["environmentId"])
-    return None if {"owner", "member"}.intersection(roles) else "only owners and members build and push images"
+    caller, environment_id = holder_of(state, claims, now_ms), claims[HOLDER]["environmentId"]
+    if effective_role(caller, state, environment_id) not in ("owner", "member"):
+        return "only owners and members build and push images"
+    build = msgspec.to_builtins(msgspec.convert(claims[IMAGE]["request"], AddImage).build)
+    if build and _privileged_option(build) and confinement_of(caller, state, environment_id):
+        return "this build needs privileges on hosts, which you no longer have"
+    return None
 
 
 LIST_IMAGES = Action("images", _STATES, output="imageList", answer=_of_environment, status=200)

@@ -53,12 +53,18 @@ from node.commands import (
     SetMembers,
     UpdateEnvironment,
 )
+from node.http.server.errors import ApiError
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
 from node.runtime.checkpoints import filter_rows
+from node.state.confinement import allows_host_privileges
+from node.state.site_access import CREATORS_SETTING, may_users_create_environments
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 Follow = Callable[[Call, Environment], Iterable[Any]]
 """A function that resolves a link of an environment: it returns the linked records."""
+
+
+_PRIVILEGES = "allowHostPrivileges"
 
 
 def owned(table: Table) -> Any:
@@ -128,10 +134,23 @@ def _may_change(call: Call, row: Environment) -> bool:
 def _values(call: Call, row: Environment) -> Values:
     values = common_values(row, kind="project", owner=row.id, state=row.state)
     values["accountId"] = None
+    values[_PRIVILEGES] = allows_host_privileges(call.state, row)
     return values | orchestration_values(row) | release_values(call.state, row)
 
 
+def _read_privileges(call: Call, data: Input, current: bool) -> bool | None:
+    """Return the new value of the switch for host privileges, or None if it stays.  Clients send back all fields."""
+    if data.get(_PRIVILEGES) in (None, current):
+        return None
+    if call.caller.kind != "admin":
+        raise ApiError("Forbidden", "only administrators decide about privileges on hosts: ask one", field=_PRIVILEGES)
+    return not current
+
+
 def _create(call: Call, data: Input) -> Creation:
+    if call.caller.kind != "admin" and not may_users_create_environments(call.state):
+        advice = f"ask one for an environment, or to set {CREATORS_SETTING} to `users`"
+        raise ApiError("Forbidden", f"only administrators create environments: {advice}")
     members = data.get("members")
     if not members:
         mine = call.caller.account_id
@@ -143,12 +162,18 @@ def _create(call: Call, data: Input) -> Creation:
         members=members_of(call, members),
         orchestration=read_orchestration(data, "cattle") or "cattle",
         creator=call.caller.account_id if call.caller.kind == "user" else None,
+        allows_host_privileges=bool(_read_privileges(call, data, False)),
     )
     return Creation(command)
 
 
 def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | Deferred:
     choice, description = read_orchestration(data, row.orchestration), text_or_keep(data, "description")
+    shown = _values(call, row)
+    release = {name: data.get(name) for name in ("kubernetesVersion", "kubernetesImagePrefix")}
+    for name, value in {"orchestration": choice, **release}.items():
+        if value not in (None, shown[name]):
+            call.require_host_privileges(row.id, f"changing {name}", name)
     command = UpdateEnvironment(
         id=row.id,
         name=data.get("name"),
@@ -156,6 +181,7 @@ def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | De
         orchestration=choice,
         kubernetes_version=data.get("kubernetesVersion"),
         kubernetes_image_prefix=data.get("kubernetesImagePrefix"),
+        allows_host_privileges=_read_privileges(call, data, shown[_PRIVILEGES]),
     )
 
     async def if_empty(access: object) -> UpdateEnvironment:
@@ -189,6 +215,12 @@ def _set_state(state: Literal["active", "inactive"]) -> Any:
 
 _FIELDS = {
     **common_fields(DEFAULT_STATES),
+    _PRIVILEGES: define(
+        "boolean",
+        CREATE | UPDATE,
+        description="whether owners, members and keys of the environment may become root on its hosts, and so"
+        " administer the whole cluster; only administrators change this",
+    ),
     "allowSystemRole": define(
         "boolean", CREATE | UPDATE, default=False, admin_only=True, later="there are no system roles"
     ),

@@ -5,15 +5,12 @@ A definition's `acl` lists the permissions of `admin` and of `project`, the base
 may do.  The permissions of all other roles follow from these.
 """
 
-from collections.abc import Iterable
 from functools import cache
 
 from node.api.definitions.definition import Action, Definition, Role
-from node.model import MemberRole
 
 ADMIN_ROLES: frozenset[Role] = frozenset({"admin", "readAdmin", "service", "superadmin"})
 """Roles whose schemas have the fields for administrators."""
-STRONGEST_FIRST: tuple[MemberRole, ...] = ("owner", "member", "restricted", "readonly")
 VIEWABLE: tuple[Role, ...] = (
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin",
 )  # fmt: skip
@@ -26,12 +23,6 @@ _GUARDED = (
 """Types that restricted members can only read."""
 ACTIONS_FOR_ALL_ROLES = ("clientconfig", "images", "logs")
 """Actions for every role: they change nothing, or make a key with the caller's own rights."""
-
-
-def strongest(roles: Iterable[MemberRole]) -> MemberRole | None:
-    """Return the most privileged of `roles`, or None if there are none."""
-    held = set(roles)
-    return next((role for role in STRONGEST_FIRST if role in held), None)
 
 
 @cache

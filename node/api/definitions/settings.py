@@ -22,6 +22,7 @@ from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder
+from node.state.site_access import CREATORS, CREATORS_SETTING
 from node.state.tables.accounts import ACCESS_MODE_SETTING, PROVIDER_SETTING, SECURITY_SETTING
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
 from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL_SETTING, LETS_ENCRYPT, OFF
@@ -47,6 +48,7 @@ DEFAULTS = {
     "cattle.version": "",
     "docker.machine.version": "",
     "engine.install.url": "",
+    CREATORS_SETTING: CREATORS[0],
     "help.enabled": "true",
     HOST_IMAGE: IMAGE,
     IMAGE_SETTING: DEFAULT_BALANCER_IMAGE,
@@ -64,7 +66,7 @@ DEFAULTS = {
 PUBLIC = frozenset({
     "api.host", "api.ui.index", "catalog.url", "cattle.version", "docker.machine.version", "engine.install.url",
     "help.enabled", "rancher.compose.darwin.url", "rancher.compose.linux.url", "rancher.compose.version",
-    "rancher.compose.windows.url", "rancher.server.image", "vm.enabled",
+    "rancher.compose.windows.url", "rancher.server.image", "vm.enabled", CREATORS_SETTING,
 })  # fmt: skip
 """Settings that all callers may read."""
 _URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
@@ -119,6 +121,8 @@ def read_api_host(value: str) -> str | None:
 
 
 def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
+    if value and name == CREATORS_SETTING and value not in CREATORS:
+        raise ApiError("InvalidOption", f"{name} is {' or '.join(CREATORS)}", field="value")
     return write_url_setting(call, value or "") if name == URL_SETTING else _set(name, value)
 
 

@@ -12,15 +12,15 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
-from node.api.definitions.rights import strongest
 from node.api.derived.index import Index
 from node.auth import tickets
-from node.auth.access import Caller, reauthenticate
+from node.auth.access import Caller, confinement_of, effective_role, reauthenticate
 from node.http.server.errors import ApiError
 from node.model import Container, Host, State, Table
 from node.peers.stream_messages import Attach, CopyFiles, ReachPort
 from node.plan import docker_access
-from node.state.tables.members import roles_in
+from node.state.confinement import why_read_only
+from node.state.tables.members import roles_in, strongest
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The names of ticket claims; each grants one kind of connection."""
@@ -198,38 +198,44 @@ CONTAINER_STREAMS = (
 """The container actions that return a ticket."""
 
 
+def holder_of(state: State, claims: Mapping[str, Any], now_ms: int) -> Caller:
+    """Return the holder of a ticket with the rights that it has now; ANONYMOUS if its credentials have ended."""
+    return reauthenticate(msgspec.convert(claims[HOLDER]["caller"], Caller), state, now_ms)
+
+
 def why_access_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
     """Return why the holder of a ticket may no longer use the ticket's connection; None if access is still allowed.
 
     `claims` are the ticket's claims.  The holder's credentials and role are checked again, against `state` at the time
     `now_ms` (epoch milliseconds).
     """
-    holder = claims[HOLDER]
-    caller = reauthenticate(msgspec.convert(holder["caller"], Caller), state, now_ms)
+    holder, caller = claims[HOLDER], holder_of(state, claims, now_ms)
     stats = claims.get(STATS, {})
     # An environment itself is read outside of all scopes.
     environment_id = stats["id"] if stats.get("kind") == "project" else holder["environmentId"]
     if caller.kind == "anonymous":
         return "your session, key or account has ended"
-    if caller.kind == "user" and caller.account_id is not None:
-        roles = roles_in(state, caller.account_id, environment_id)
-        # Readonly members may read logs and stats.
-        if not roles or (EXEC in claims and set(roles) == {"readonly"}):
-            return "you have lost your rights in this environment"
+    role = effective_role(caller, state, environment_id)
+    # Readonly members may read logs and stats.
+    if role is None or (role == "readonly" and (EXEC in claims or PROXY in claims)):
+        return "you have lost your rights in this environment"
     return None
 
 
-def why_no_shell(index: Index, claims: Mapping[str, Any]) -> str | None:
+def why_no_shell(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | None:
     """Return why a ticket's holder may no longer exec in the ticket's container, or None if that is still allowed.
 
-    Only a holder with the role `restricted` is ever refused, and only if the container can influence a host.
+    Only a restricted or confined holder is ever refused, and only if the container has become read-only for it.
     """
-    state, caller = index.state, msgspec.convert(claims[HOLDER]["caller"], Caller)
-    roles = () if caller.account_id is None else roles_in(state, caller.account_id, claims[HOLDER]["environmentId"])
-    if (strongest(roles) or caller.role) != "restricted":
-        return None
-    why = index.protection.why_read_only(state, state.containers.get(claims["containerId"]))
-    return why and "it can influence a host now, or your role has become restricted: ask an owner or a member"
+    state, environment_id = index.state, claims[HOLDER]["environmentId"]
+    caller, row = holder_of(state, claims, now_ms), state.containers.get(claims["containerId"])
+    roles = () if caller.account_id is None else roles_in(state, caller.account_id, environment_id)
+    if (strongest(roles) or caller.role) == "restricted" and index.protection.why_read_only(state, row):
+        return "it can influence a host now, or your role has become restricted: ask an owner or a member"
+    confinement = confinement_of(caller, state, environment_id)
+    if confinement is not None and why_read_only(state, index.host_protection, confinement, row):
+        return "it can influence a host, and you have no privileges on hosts: ask an administrator"
+    return None
 
 
 _OWNERS = "a host's Docker is root there: only owners of the environment and administrators may talk to it"
@@ -244,7 +250,10 @@ def why_no_docker(state: State, caller: Caller, host: Host | None) -> str | None
     if caller.kind == "admin":
         return None
     is_owner = caller.account_id is not None and "owner" in roles_in(state, caller.account_id, host.environment_id)
-    return None if is_owner else _OWNERS
+    if not is_owner:
+        return _OWNERS
+    confinement = confinement_of(caller, state, host.environment_id)
+    return None if confinement is None else "a host's Docker needs privileges on hosts: ask an administrator"
 
 
 def _why_forbidden(call: Call, row: Host) -> str | None:

@@ -19,6 +19,7 @@ from node.http.server.errors import ApiError
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
 from node.runtime.checkpoints import with_checkpoints
 from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
+from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
 
@@ -102,6 +103,23 @@ async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[
         raise ApiError("Conflict", f"{danger}: restore them together, or confirm this", field="isPartial")
 
 
+async def _check_own_snapshots(call: Call, command: CreateVolumeTask) -> None:
+    """Require host privileges unless each volume gets a snapshot of itself.
+
+    The repository may also hold folders of hosts, and the data of other environments.
+    """
+    if (row := repository_of(call.state, command.environment_id)) is None:
+        raise ApiError("Conflict", NO_REPOSITORY)
+    environment = call.state.environments[command.environment_id]
+    only = command.volumes[0].title if len(command.volumes) == 1 else ""
+    listed = await call.node.repositories.list_snapshots(row.location, row.secret, volume=only)
+    for volume in command.volumes:
+        sources = {(each.environment, each.volume) for each in listed if each.id.startswith(volume.snapshot)}
+        if sources != {(environment.uuid, volume.title)}:
+            what = f"restoring {volume.title[:60]!a} from anything but its own snapshots"
+            call.require_host_privileges(environment.id, what, "snapshots")
+
+
 def _create(call: Call, data: Input) -> Creation:
     environment_id = environment_for_new(call)
 
@@ -120,6 +138,8 @@ def _create(call: Call, data: Input) -> Creation:
             dead_host_id=data.get("deadHostId") or 0,
             lose_data=bool(data.get("loseData")),
         )
+        if command.operation == "restore" and call.confinement is not None:
+            await _check_own_snapshots(call, command)
         return _with_consistency(call.state, command, known, data) if command.operation == "backup" else command
 
     return Creation(look_up)

@@ -16,7 +16,7 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import LABEL_CHARS
 from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
-from node.api.definitions.keys import url_for_hosts
+from node.api.definitions.keys import issuer_of, url_for_hosts, why_no_delegation
 from node.auth.keys import new_api_key
 from node.commands import AddWebhook, RemoveWebhook
 from node.http.server.errors import ApiError
@@ -60,13 +60,15 @@ def _values(call: Call, row: WebhookRow) -> Values:
 
 
 def _create(call: Call, data: Input) -> Creation:
-    if call.caller.container_id is not None:
-        raise ApiError("Forbidden", "the key of a container makes no webhooks, which would outlive it: ask a member")
+    if (why := why_no_delegation(call, "webhooks")) is not None:
+        raise ApiError("Forbidden", why)
     stack, key = call.state.stacks.get(data["environmentId"]), new_api_key(call.rng)
     if stack is None or not call.owns(stack.environment_id):
         raise ApiError("InvalidReference", "there is no such stack: see `node stack ls`", field="environmentId")
     own = key.access[:8].lower()
-    row = WebhookRow(stack, Webhook(key=own, name=data.get("name") or own, secret_hash=key.stored))
+    row = WebhookRow(
+        stack, Webhook(key=own, name=data.get("name") or own, secret_hash=key.stored, issuer=issuer_of(call))
+    )
     url = f"{url_for_hosts(call)}{PATH}/{row.id}/{key.secret}"
     return Creation(AddWebhook(id=stack.id, webhook=row.hook), {"url": url}, row.id)
 

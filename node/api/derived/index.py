@@ -100,6 +100,11 @@ class Index:
         """The rows that members with the role `restricted` may not change, because these rows can influence a host."""
         return self._watch.protection_in(self.state)
 
+    @cached_property
+    def host_protection(self) -> Protection:
+        """The rows that requesters without privileges on hosts may not change."""
+        return self._watch.host_protection_in(self.state)
+
     @property
     def containers_of_service(self) -> Mapping[int, Sequence[Container]]:
         return self._tables["containers"].grouped("service_id")

@@ -35,6 +35,7 @@ from node.api.resources.output import (
     role_for,
     why_read_only,
 )
+from node.api.resources.privileged import why_confined
 from node.commands import AnyCommand, CreateEnvironment, UpdateEnvironment, UpdateHost
 from node.http.server.errors import ApiError
 from node.http.server.messages import Response
@@ -146,6 +147,7 @@ def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> 
     require_permission(call, definition, "c", "POST")
     if definition.create is None:
         not_allowed("POST", definition)
+    _check_confinement(call, definition, "create")
     creation: Creation = definition.create(call, read_input(definition, data, "create", as_role(call, definition)))
     return Submission(creation.command, definition, None, 201, creation.reveal, creation.identity)
 
@@ -172,6 +174,7 @@ def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str
     if definition.update is None:
         not_allowed("PUT", definition)
     _check_may_change(call, definition, row)
+    _check_confinement(call, definition, "update", row)
     wanted = read_input(definition, data, "update", as_role(call, definition))
     if not wanted:
         return render(call, definition, row)
@@ -186,6 +189,7 @@ def plan_delete(call: Call, definition: Definition, text: str) -> Submission | J
     if definition.delete is None:
         not_allowed("DELETE", definition)
     _check_may_change(call, definition, row)
+    _check_confinement(call, definition, "remove", row)
     resource = render(call, definition, row)
     if resource.get("state") in ("removing", "removed"):
         return resource
@@ -234,6 +238,12 @@ def _check_may_act(call: Call, definition: Definition, action: Action, row: Any)
     if not may_act(definition, action, role_for(call, definition)):
         raise ApiError("Forbidden", f"your role here does not include {action.name} of {definition.plural}")
     if (why := action.why_forbidden(call, row)) is not None:
+        raise ApiError("Forbidden", why)
+    _check_confinement(call, definition, action.name, row)
+
+
+def _check_confinement(call: Call, definition: Definition, operation: str, row: Any = None) -> None:
+    if (why := why_confined(call, definition.id, operation, row)) is not None:
         raise ApiError("Forbidden", why)
 
 

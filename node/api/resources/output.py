@@ -23,6 +23,7 @@ from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_
 from node.api.definitions.definition import Action, Definition, Relationship, Role, Values
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.rights import ACTIONS_FOR_ALL_ROLES, ADMIN_ROLES, may_act, permissions_of
+from node.api.resources.privileged import why_confined
 from node.http.server.errors import ApiError
 from node.runtime.checkpoints import RENDERED_AT_A_TIME, filter_rows, finish, with_checkpoints
 
@@ -248,6 +249,7 @@ def available_actions(call: Call, definition: Definition, row: Any, state: str) 
         if action.when(call, row)
         and (call.caller.is_local if action.local_only else action.why_forbidden(call, row) is None)
         and (may_change or action.local_only or action.name in ACTIONS_FOR_ALL_ROLES)
+        and why_confined(call, definition.id, action.name, row) is None
     ]
 
 

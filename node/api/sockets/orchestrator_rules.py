@@ -19,12 +19,13 @@ from node.api.calls.context import Scope, role_of, scope_of, urls_of
 from node.api.sockets import http_heads
 from node.api.sockets.http_heads import Headers, RewrittenHead
 from node.api.sockets.socket_routes import check_origin
-from node.auth.access import Caller
+from node.auth.access import Caller, confinement_of
 from node.http.parser import InvalidMessage, ResponseHead
 from node.http.rendering import render_head
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, Host, State
+from node.state.confinement import needs_privileges
 from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId
 
@@ -167,6 +168,8 @@ def find_role(caller: Caller, target: ProxyPath, state: State) -> tuple[int, str
     if environment.orchestration != target.name:
         detail = f"environment {environment.name} has chosen {environment.orchestration}, not {target.name}"
         raise ApiError("Not Found", f"{detail}: see `node env ls`")
+    if (confinement := confinement_of(caller, state, environment.id)) is not None:
+        raise ApiError("Forbidden", needs_privileges(f"the API of {target.name.title()}", confinement))
     role = role_of(caller, scope, None, state)
     return environment.id, "owner" if role == "project" or caller.kind == "admin" else role
 

@@ -21,6 +21,15 @@ from node.cli.session import ApiSession, pass_session
 Json = dict[str, Any]
 ROLES = ("owner", "member", "restricted", "readonly")
 ORCHESTRATIONS = click.Choice(("cattle", "kubernetes", "swarm"), case_sensitive=False)
+PRIVILEGES_WARNING = (
+    "Its owners, members and keys can then become root on its hosts, and so administer the whole cluster, with the"
+    " data and secrets of all other environments."
+)
+_host_privileges = click.option(
+    "--host-privileges/--no-host-privileges",
+    default=None,
+    help=f"Allow privileged containers, host folders, and the clients of Swarm and Kubernetes. {PRIVILEGES_WARNING}",
+)
 
 
 @click.group("env", cls=CliGroup, examples=("node env ls", "node env use test"))
@@ -45,6 +54,7 @@ def ls(session: ApiSession) -> None:
         Column("NAME", lambda row: f"{row.get('name') or row['id']}{' *' if row['id'] == current else ''}"),
         Column("STATE", lambda row: row["state"], is_state=True),
         Column("ORCHESTRATION", lambda row: row.get("orchestration")),
+        Column("HOST PRIVILEGES", lambda row: "members" if row.get("allowHostPrivileges", True) else "admins"),
         age_column(),
     ]
     session.printer.rows(columns, rows)
@@ -57,15 +67,21 @@ def ls(session: ApiSession) -> None:
 @click.argument("name")
 @click.option("--description", help="Description.")
 @click.option("--orchestration", type=ORCHESTRATIONS, help="Orchestrator of the environment; default: cattle.")
+@_host_privileges
 @wait_options()
 @connection_options()
 @pass_session
-def create(session: ApiSession, name: str, description: str | None, orchestration: str | None) -> None:
+def create(
+    session: ApiSession, name: str, description: str | None, orchestration: str | None, host_privileges: bool | None
+) -> None:
     """Create an environment; hosts join it with its own tokens."""
     if not name.strip() or len(name) > 255:
         raise click.UsageError("an environment needs a name, of 255 characters at most")
-    body = {"name": name, "description": description, "orchestration": orchestration}
+    body: Json = {"name": name, "description": description, "orchestration": orchestration}
+    body["allowHostPrivileges"] = host_privileges
     made = session.client.post("/v1/projects", {key: value for key, value in body.items() if value})
+    if host_privileges:
+        session.note(f"{clean(name)} allows host privileges. {PRIVILEGES_WARNING}")
     session.printer.one(made, f"{made['id']}  {name}")
 
 
@@ -92,19 +108,33 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
     session.printer.one(changed, f"{found.id}  {new_name}")
 
 
-@command.command("update", examples=("node env update ci --orchestration swarm", "node env update ci --description x"))
+@command.command(
+    "update", examples=("node env update ci --orchestration swarm", "node env update ci --host-privileges")
+)
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.option("--description", help="Description.")
 @click.option("--orchestration", type=ORCHESTRATIONS, help="New orchestrator; the environment must be empty.")
+@_host_privileges
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before allowing host privileges.")
 @output_options()
 @connection_options()
 @pass_session
-def update(session: ApiSession, /, environment_name: str, **fields: str | None) -> None:
-    """Change the description or the orchestration of an environment."""
+def update(
+    session: ApiSession, /, environment_name: str, host_privileges: bool | None, yes: bool, **fields: Any
+) -> None:
+    """Change the description, the orchestration or the host privileges of an environment."""
+    fields["allowHostPrivileges"] = host_privileges
     if not (body := {key: value for key, value in fields.items() if value is not None}):
-        raise click.UsageError("say what to change: --orchestration or --description")
+        raise click.UsageError("say what to change: --orchestration, --description or --host-privileges")
     found = _find(session, environment_name)
+    if host_privileges is not None and "allowHostPrivileges" not in found.row:
+        raise CliError("this host runs a release without that switch", None, "see `node upgrade --help`")
+    if host_privileges:
+        session.note(PRIVILEGES_WARNING)
+        session.confirm(f"Allow host privileges in {clean(found.names[0])}?", yes=yes)
     changed = session.client.put(f"/v1/projects/{found.id}", body)
+    if host_privileges is False:
+        session.note("Privileged containers keep running, and only administrators can change them: review them.")
     session.printer.one(changed, f"{found.id}  {clean(found.names[0])}  {changed.get('orchestration')}")
 
 

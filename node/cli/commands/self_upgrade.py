@@ -90,6 +90,16 @@ def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: boo
     if wheel is not None and finish and upgrade["state"] == "upgraded":
         upgrade = _act(session, "finishupgrade")["upgrade"]
     _show(session, upgrade)
+    if finish:
+        _note_host_privileges(session)
+
+
+def _note_host_privileges(session: ApiSession) -> None:
+    """Name the environments that allow host privileges, as all those of release 0.4 do."""
+    rows = (row for row in session.environments if row.get("allowHostPrivileges"))
+    if names := ", ".join(clean(row.get("name") or row["id"]) for row in rows):
+        session.note(f"members and keys of {names} can become root on hosts, and so administer the cluster")
+        session.note("next: `node env update NAME --no-host-privileges` ends that")
 
 
 def _act(session: ApiSession, action: str, body: Json | None = None) -> Json:

@@ -73,7 +73,13 @@ def init_cluster(command: InitCluster, at: int) -> State:
         overlay_subnet_bits=command.overlay_subnet_bits,
         open_access=command.open_access,
     )
-    default = Environment(id=DEFAULT_ENVIRONMENT_ID, uuid=command.environment_uuid, created=at, name="Default")
+    default = Environment(
+        id=DEFAULT_ENVIRONMENT_ID,
+        uuid=command.environment_uuid,
+        created=at,
+        name="Default",
+        is_confined=command.feature_level >= 5,
+    )
     return State(
         feature_level=command.feature_level,
         cluster=cluster,
@@ -122,7 +128,9 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
 def create_environment(txn: Txn, command: CreateEnvironment) -> Done:
     _check_unique_name(txn, command.name)
     check_members(txn, command.members)
-    row = txn.new_row(Environment, command, chosen_at=0 if command.orchestration == "cattle" else txn.at)
+    is_confined = txn.feature_level >= 5 and not command.allows_host_privileges
+    chosen_at = 0 if command.orchestration == "cattle" else txn.at
+    row = txn.new_row(Environment, command, chosen_at=chosen_at, is_confined=is_confined)
     txn.put(row)
     put_members(txn, row.id, command.members)
     return Done("environment", row.id)
@@ -153,7 +161,7 @@ def set_environment_state(txn: Txn, command: SetEnvironmentState) -> Done:
 
 @handles(UpdateEnvironment)
 def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
-    """Change an environment's name, description, orchestrator, or Kubernetes version and image prefix.
+    """Change an environment's name, description, host privileges, orchestrator, or Kubernetes version and image prefix.
 
     A change of orchestrator discards the old one's records, and is refused while users have services or containers
     there.
@@ -173,6 +181,10 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         for host in list(txn.table(Host).values()):
             if host.environment_id == row.id and host.orchestrator is not None:
                 txn.put(msgspec.structs.replace(host, orchestrator=None))
+    if command.allows_host_privileges:  # An administrator thereby also accepts a user's environment.
+        row = msgspec.structs.replace(row, is_confined=False, creator=None)
+    elif command.allows_host_privileges is not None:
+        row = msgspec.structs.replace(row, is_confined=True)
     row = with_release(txn.view(), row, command.kubernetes_version, command.kubernetes_image_prefix)
     txn.put(
         msgspec.structs.replace(

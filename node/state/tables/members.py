@@ -6,6 +6,7 @@ one of them changes.
 
 import re
 from collections.abc import Sequence
+from typing import get_args
 
 import msgspec
 
@@ -83,6 +84,11 @@ def account_member(account_id: int, uuid: str, role: MemberRole) -> Member:
 def roles_in(state: State, account_id: int, environment_id: int) -> list[MemberRole]:
     """The roles that an account has in an environment, also through its groups."""
     return [row.role for row in memberships_of(state, account_id, environment_id)]
+
+
+def strongest(roles: Sequence[MemberRole]) -> MemberRole | None:
+    """Return the most privileged of `roles`, or None if there are none."""
+    return min(roles, key=get_args(MemberRole).index, default=None)
 
 
 def is_member(state: State | Txn, account_id: int) -> bool:

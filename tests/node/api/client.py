@@ -45,7 +45,7 @@ from tests.fakes.lookups import FakeLookups
 from tests.fakes.machines import FakeCloud
 from tests.fakes.peers import EmptyHostsLink, LoopbackLink
 from tests.fakes.replica import FakeReplica
-from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
+from tests.fakes.sealed import PRIVATE, FixedRepository, KeyHolder
 from tests.fakes.signing import FixedKeys, derive_keys
 
 BASE = "http://h1:8080"
@@ -161,7 +161,7 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "lookups": FakeLookups(),
         "operations": QuietOperations(),
         "orchestrator": NoOrchestrator(),
-        "repositories": EmptyRepository(),
+        "repositories": FixedRepository(),
         "restored": RestoredHosts(me, replica, engine, link, run_here),
         "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
         "usages": HostUsageCache(Machine(), link, replica.now_ms),

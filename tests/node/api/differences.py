@@ -64,6 +64,8 @@ DIFFERENCES = (
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"service field extra backup|volume field extra lastBackup", "the schedule of backups, and the last one"),
     (r"type clientConfig|project actions extra clientconfig", "a key in the files of kubectl or Docker's client"),
+    (r"apiKey field extra (createdBy|expires|role|stackId|whyRefused)", "Rancher's keys have no limits"),
+    (r"project field extra allowHostPrivileges", "in Rancher every member is root on the hosts"),
     (r"apiKey (field|filter) extra metricsOnly", "a key for Prometheus, which can do nothing else"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
     ("type (recoverInput|recoveryPlan)", "a cluster without a central server can lose its majority"),

@@ -34,8 +34,8 @@ def secret(name: str) -> dict[str, Any]:
 class Site:
     """An environment with privileged containers, each way to influence them, and things that are free."""
 
-    def __init__(self) -> None:
-        self.world = World()
+    def __init__(self, role: str = "restricted") -> None:
+        self.world, self.role = World(), role
         self.made: dict[str, Any] = {}
 
     async def build(self) -> "Site":
@@ -85,10 +85,10 @@ class Site:
         return int(self.made[name]["id"][2:])
 
     async def ask(self, method: str, what: str, body: Any = None) -> Answer:
-        """As the restricted member; `what` is a URL, a collection, or a name in `made`, perhaps with `?ACTION`."""
+        """As the member with `role`; `what` is a URL, a collection, or a name in `made`, perhaps with `?ACTION`."""
         name, _, action = what.partition("?")
         url = self.made[name]["links"]["self"] if name in self.made else name if "/" in name else f"/v1/{name}"
-        caller = called(self.world, "restricted")
+        caller = called(self.world, self.role)
         return await caller.client.ask(method, f"{url}/?action={action}" if action else url, body, caller.headers)
 
 

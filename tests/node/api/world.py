@@ -11,11 +11,18 @@ from node.api.definitions import DEFINITIONS
 from node.api.definitions.catalog import CATALOG_SOURCE
 from node.api.definitions.definition import Definition
 from node.auth.sessions import issue_session
-from node.commands import CreateAccount, CreateEnvironment, Member, RecordAudit, SetMembers
+from node.commands import (
+    CreateAccount,
+    CreateEnvironment,
+    Member,
+    RecordAudit,
+    SetMembers,
+)
 from node.model import MemberRole
 from node.state.tables.members import find_account
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import give_key
+from tests.fakes.states import ALLOW_HOST_PRIVILEGES, LET_USERS_CREATE_ENVIRONMENTS
 from tests.node.api.client import Client, make_service
 from tests.node.api.resources.test_methods import add_container, admit, report
 from tests.node.api.samples import Maker, Schema
@@ -70,7 +77,10 @@ class World:
 
     async def build(self) -> "World":
         self.schemas = {one["id"]: one for one in (await self.root.get("/v1/schemas")).data}
-        self.replica.apply(CreateEnvironment(uuid="foreign", name="foreign"))
+        self.replica.apply(CreateEnvironment(uuid="foreign", name="foreign", allows_host_privileges=True))
+        # The most that users can be allowed; tests/node/api/test_confinement.py has what the defaults take away.
+        self.replica.apply(ALLOW_HOST_PRIVILEGES)
+        self.replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
         people = {name: self._person(name) for name in (*MEMBERS, "stranger")}
         self.replica.apply(SetMembers(environment_id=5, members=_members({role: people[role] for role in MEMBERS})))
         self.replica.apply(SetMembers(environment_id=7, members=_members({"owner": people["stranger"]})))

@@ -42,7 +42,7 @@ from tests.fakes.lookups import FakeLookups
 from tests.fakes.peers import EmptyHostsLink
 from tests.fakes.planning import plan
 from tests.fakes.replica import ME, FakeReplica
-from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
+from tests.fakes.sealed import PRIVATE, FixedRepository, KeyHolder
 from tests.fakes.states import admit, carried_out, done, found, launch
 from tests.fakes.usages import FakeUsages
 from tests.node.api.client import KEYS, context_of
@@ -241,7 +241,7 @@ def serving(folder: Path) -> Iterator[Served]:
             images=images,
             comparer=KeyHolder(),
             cluster_secrets=ClusterSecrets(PRIVATE, replica, replica.rng),
-            repositories=EmptyRepository(),
+            repositories=FixedRepository(),
             lookups=served.lookups,
             lost=lambda: served.lost,
             audit=audit_writer.note,

@@ -145,19 +145,25 @@ export interface ApiKey extends Resource {
   readonly accountId: string | null;
   readonly created: string | null;
   readonly createdTS: number | null;
+  readonly createdBy: string | null;
   readonly description: string | null;
+  readonly expires: string | null;
+  readonly expiresTS: number | null;
   readonly kind: string | null;
   readonly metricsOnly: boolean;
   readonly name: string | null;
   readonly publicValue: string | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
+  readonly role: "member" | "restricted" | "readonly" | null;
   readonly secretValue: string | null;
+  readonly stackId: string | null;
   readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "updating-active" | "updating-inactive";
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+  readonly whyRefused: string | null;
 }
 
 export interface AuditLog extends Resource {
@@ -1653,6 +1659,7 @@ export interface ProcessInstance extends Resource {
 }
 
 export interface Project extends Resource {
+  readonly allowHostPrivileges: boolean;
   readonly allowSystemRole: boolean;
   readonly created: string | null;
   readonly createdTS: number | null;

@@ -10,6 +10,7 @@ from node.commands import RecordAudit
 from node.model import AuditEntry
 from node.state.tables.audit import MAX_TEXT
 from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.states import LET_USERS_CREATE_ENVIRONMENTS
 from tests.node.api.client import Client, make_service, make_stack
 from tests.node.api.definitions.test_accounts import enabled, logged_in, member
 from tests.node.api.resources.test_methods import add_container, admit, report
@@ -132,6 +133,7 @@ async def test_refused_change_is_told_and_nothing_of_what_strangers_send() -> No
 
 async def test_members_see_their_environment_and_people_what_they_did() -> None:
     replica, admin = await enabled()
+    replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
     alice = await member(replica, admin, "alice", "readonly")
     bob = await member(replica, admin, "bob", "member")
     await bob.make("/v1/projects/1a5/environments", {"name": "web"})

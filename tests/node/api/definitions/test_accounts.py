@@ -11,6 +11,7 @@ from node.http.server.messages import Request, Response
 from node.plan.leader.quotas.limits import SETTING as QUOTA
 from node.state.tables.accounts import PROVIDER_SETTING
 from tests.fakes.replica import FakeReplica
+from tests.fakes.states import ALLOW_HOST_PRIVILEGES, LET_USERS_CREATE_ENVIRONMENTS
 from tests.node.api.client import Client
 from tests.node.api.resources.test_methods import admit
 
@@ -160,9 +161,11 @@ async def test_logging_out_ends_the_session_and_no_other() -> None:
     assert (await other.get("/v1")).status == 200
 
 
-async def test_first_login_makes_a_project_of_ones_own_once() -> None:
+async def test_first_login_makes_a_project_of_ones_own_once_if_users_may_have_one() -> None:
     replica, admin = await enabled()
     await person(replica, admin, "alice")
+    assert not (await (await logged_in(replica, "alice", "pw of alice")).get("/v1/projects")).data
+    replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
     for _ in range(2):
         alice = await logged_in(replica, "alice", "pw of alice")
         rows = (await alice.get("/v1/projects")).data
@@ -257,6 +260,7 @@ async def test_people_see_their_own_identity_and_find_others_by_name() -> None:
 
 async def test_administrator_sees_all_projects_only_when_it_asks() -> None:
     replica, admin = await enabled()
+    replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
     await person(replica, admin, "alice")
     await logged_in(replica, "alice", "pw of alice")
     assert [row["id"] for row in (await admin.get("/v1/projects")).data] == ["1a5"]
@@ -309,6 +313,7 @@ async def test_keys_that_were_there_before_go_on_working() -> None:
 
 async def test_key_that_a_restricted_member_makes_may_do_no_more_than_its_maker() -> None:
     replica, admin = await enabled()
+    replica.apply(ALLOW_HOST_PRIVILEGES)
     restricted, plain = await member(replica, admin, "res", "restricted"), await member(replica, admin, "mem", "member")
     host = f"/v1/hosts/1h{admit(replica, 1)}"
     for maker, status in ((restricted, 405), (plain, 200)):
@@ -323,6 +328,7 @@ async def test_key_that_a_restricted_member_makes_may_do_no_more_than_its_maker(
 async def test_owner_of_a_project_gets_no_join_token_and_is_told_whom_to_ask() -> None:
     """A new user gets a project; with a host in it, they would administer the cluster."""
     replica, admin = await enabled()
+    replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
     await person(replica, admin, "ann")
     ann = await logged_in(replica, "ann", "pw of ann")
     (project,) = (await ann.get("/v1/projects")).data
@@ -401,6 +407,7 @@ async def test_setting_allows_weak_passwords_and_they_outlast_it() -> None:
 
 async def test_environment_counts_for_the_account_that_made_it() -> None:
     replica, admin = await enabled()
+    replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
     number = await person(replica, admin, "alice")
     alice = await logged_in(replica, "alice", "pw of alice")
     await alice.make("/v1/projects", {"name": "gift", "members": [{"externalId": "1a1", "role": "owner"}]})

@@ -25,7 +25,7 @@ from protocol.seal import public_of
 from tests.fakes.directory import OPS, SERVICE_PASSWORD, FakeDirectory
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE
-from tests.fakes.states import admit
+from tests.fakes.states import LET_USERS_CREATE_ENVIRONMENTS, admit
 from tests.node.api.client import Answer, Client
 
 CONFIG = "/v1/openldapconfigs"
@@ -188,6 +188,7 @@ async def test_the_strongest_role_wins_and_ends_with_the_group(office: Office) -
 
 async def test_restricted_site_access_is_not_kept_by_an_environment_of_ones_own(office: Office) -> None:
     ada = await office.set_up(accessMode="restricted")
+    office.replica.apply(LET_USERS_CREATE_ENVIRONMENTS)
     assert (await office.try_login("bob")).status == 403
     assert len(office.replica.state.external_accounts) == 1
     await ada.make(CONFIG, {**SETTINGS, "enabled": True, "accessMode": "restricted", "allowedIdentities": [GROUP]})

@@ -18,6 +18,7 @@ from node.http.server.server import ConnectionPool
 from node.peers.streams import Streams
 from node.plan import docker_access
 from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.states import ALLOW_HOST_PRIVILEGES
 from tests.node.api.client import Client
 from tests.node.api.definitions.test_accounts import enabled, member
 from tests.node.api.sockets.test_streaming import PATIENCE, NoLink, admit_here, text_of
@@ -59,6 +60,8 @@ async def test_only_owners_among_the_members_talk_to_docker(role: str, status: i
     replica, admin = await enabled()
     admit_here(replica)
     client = await member(replica, admin, "alice", role)
+    assert (await ask(client)).status == 403
+    replica.apply(ALLOW_HOST_PRIVILEGES)
     assert (await ask(client)).status == status
     assert ("dockersocket" in (await client.get(HOST)).body["actions"]) == (status == 200)
 

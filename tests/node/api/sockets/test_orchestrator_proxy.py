@@ -27,6 +27,7 @@ from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL
 from protocol.ids import NodeId
 from tests.fakes import states
 from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.states import ALLOW_HOST_PRIVILEGES
 from tests.node.api.client import Client, context_of, make_service
 from tests.node.api.definitions.test_accounts import enabled, logged_in, member, person
 from tests.node.api.resources.test_methods import add_container
@@ -124,6 +125,7 @@ class Scene:
 
 async def chosen(nursery: trio.Nursery, name: str) -> Scene:
     replica, admin = await enabled()
+    replica.apply(ALLOW_HOST_PRIVILEGES)
     assert (await admin.put("/v1/projects/1a5", {"orchestration": name})).status == 200
     return Scene(replica, admin, nursery, name)
 

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from node.capabilities.monitoring.plan.problems import cluster, hosts, services
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, abbreviate_names
 from node.model import State
+from node.state.confinement import is_accepted
 
 _RANK = {kind: rank for rank, kind in enumerate(get_args(ProblemKind))}
 
@@ -53,8 +54,13 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
             yield
         elif each.key not in found or each.since < found[each.key].since:
             found[each.key] = each
-    yield
-    return _in_order(found)
+    # Any user may have filled such an environment, so it must not cause alerts, or advice for administrators.
+    unaccepted = set()
+    for environment in state.environments.values():
+        if not is_accepted(state, environment):
+            unaccepted.add(environment.id)
+        yield
+    return _in_order({key: each for key, each in found.items() if each.environment_id not in unaccepted})
 
 
 def _in_order(problems: Mapping[str, Problem]) -> list[Problem]:

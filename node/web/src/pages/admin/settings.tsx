@@ -18,7 +18,12 @@ const words = speak(
     "api.hostSays":
       "New hosts join at this address, such as http://corral.example.org:8080. If it is empty, they join at the one in your browser.",
     "host.dockersocket": "Access to the hosts' Docker",
-    "host.dockersocketSays": "Owners of environments may use Docker on their hosts, which makes them root there.",
+    "host.dockersocketSays":
+      "Administrators, and owners of environments with host privileges, may use a host's Docker, which is root there.",
+    "environment.creators": "Who may create environments",
+    "environment.creatorsSays": "A user's environment runs nothing until an administrator adds a host to it.",
+    admins: "administrators",
+    users: "all users",
     true: "allowed",
     false: "not allowed",
     "host.move.delay.seconds": "Failover delay, in seconds",
@@ -50,7 +55,11 @@ const words = speak(
     "api.host": "注册地址",
     "api.hostSays": "新主机通过此地址加入，例如 http://corral.example.org:8080。留空则使用你的浏览器所用的地址。",
     "host.dockersocket": "访问主机的 Docker",
-    "host.dockersocketSays": "环境的所有者可以使用其主机上的 Docker，因此拥有那里的 root 权限。",
+    "host.dockersocketSays": "管理员以及允许主机特权的环境的所有者可以使用主机上的 Docker，因此拥有那里的 root 权限。",
+    "environment.creators": "谁可以创建环境",
+    "environment.creatorsSays": "在管理员添加主机之前，用户创建的环境不会运行任何东西。",
+    admins: "管理员",
+    users: "所有用户",
     true: "允许",
     false: "任何人都不可以",
     "host.move.delay.seconds": "等待失联主机的时间（秒）",
@@ -80,6 +89,7 @@ const words = speak(
 const OWN = [
   "api.host",
   "host.dockersocket",
+  "environment.creators",
   "host.move.delay.seconds",
   "alert.delay.seconds",
   "password.min.length",
@@ -89,6 +99,10 @@ const OWN = [
   "acme.email",
   "acme.ca",
 ] as const;
+const CHOICES: Readonly<Record<string, readonly ("true" | "false" | "admins" | "users")[]>> = {
+  "host.dockersocket": ["true", "false"],
+  "environment.creators": ["admins", "users"],
+};
 /** Access control has a page of its own, and backups are on that of the cluster. */
 const ELSEWHERE = /^(api\.auth|api\.security|backup)\./;
 
@@ -154,6 +168,7 @@ export function SettingForm({ row, label, hint, after }: OneProps) {
     setTyped(null);
     after();
   };
+  const choices = CHOICES[row.name ?? ""];
   const field = {
     label,
     value: typed ?? known,
@@ -166,8 +181,8 @@ export function SettingForm({ row, label, hint, after }: OneProps) {
   return (
     <form class={hint ? "card stack" : "stack"} onSubmit={submit} aria-label={label}>
       <fieldset disabled={!mayCreate("setting")}>
-        {row.name === "host.dockersocket" ? (
-          <Choice {...field} options={["true", "false"].map((value) => ({ value, label: words[value as "true"] }))} />
+        {choices ? (
+          <Choice {...field} options={choices.map((value) => ({ value, label: words[value] }))} />
         ) : row.name === "acme.ca" ? (
           <Lines
             {...field}

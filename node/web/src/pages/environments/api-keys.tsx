@@ -6,7 +6,7 @@ import { clock, listUrl, mayCreate, me, projectId, projects, store } from "../..
 import { Problem } from "../../parts/action.tsx";
 import { Ask, Dialog } from "../../parts/dialog.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
-import { Flag, Fold } from "../../parts/inputs.tsx";
+import { Choice, Flag, Fold } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { Page } from "../../parts/page.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
@@ -28,6 +28,17 @@ const words = speak(
     add: "Add key",
     addOwn: "Add account key",
     none: "No keys yet",
+    role: "Role",
+    roleHint: "The key never has more rights than you, and stops working if you leave the environment.",
+    yours: "the same as yours",
+    stack: "May change",
+    stackHint: "It can read all stacks in any case.",
+    allStacks: "all stacks",
+    expires: "Expires",
+    never: "never",
+    inDays: (days: number) => `in ${days} days`,
+    limits: "Limits",
+    until: (date: string) => `until ${date}`,
     metrics: "Metrics only",
     metricsHint: "For Prometheus: it can read /metrics, and nothing else.",
     access: "Access key",
@@ -59,6 +70,17 @@ const words = speak(
     add: "添加 key",
     addOwn: "添加账号 key",
     none: "还没有 key。",
+    role: "角色",
+    roleHint: "此 key 的权限不会超过你的权限；你离开环境后，它即失效。",
+    yours: "与你相同",
+    stack: "可以更改",
+    stackHint: "它始终可以读取所有应用栈。",
+    allStacks: "所有应用栈",
+    expires: "过期时间",
+    never: "永不",
+    inDays: (days: number) => `${days} 天后`,
+    limits: "限制",
+    until: (date: string) => `至 ${date}`,
     metrics: "仅限指标",
     metricsHint: "供 Prometheus 使用：只能读取 /metrics。",
     access: "Access key",
@@ -150,6 +172,13 @@ export default function ApiKeys() {
 const endpoint = (): string => `${location.origin}/v1/projects/${projectId.value}`;
 const nameOf = (row: ApiKey): string => row.name || row.publicValue || row.id;
 
+const stacks = () => store.value?.rows("environments") ?? [];
+
+function limitsOf({ role, stackId, expires }: ApiKey): string {
+  const stack = stackId && (stacks().find((each) => each.id === stackId)?.name ?? stackId);
+  return [role, stack, expires && words.until(expires.slice(0, 10))].filter(Boolean).join(", ");
+}
+
 interface KeysProps {
   readonly rows: readonly ApiKey[];
   readonly isLoaded: boolean;
@@ -172,7 +201,13 @@ function Keys({ rows, isLoaded, name, onDelete, after }: KeysProps) {
         </>
       ),
     },
-    { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} /> },
+    {
+      id: "state",
+      head: common.state,
+      by: (row) => row.state,
+      cell: (row) => (row.whyRefused ? <span class="problem">{row.whyRefused}</span> : <State row={row} />),
+    },
+    { id: "limits", head: words.limits, cell: limitsOf },
     { id: "access", head: words.access, cell: (row) => <code>{row.publicValue}</code> },
     { id: "description", head: common.description, cell: (row) => row.description },
     {
@@ -242,13 +277,22 @@ interface AddProps {
   readonly onMade: (row: ApiKey) => void;
 }
 
+const ROLES = ["member", "restricted", "readonly"];
+const LIFETIMES_DAYS = [7, 30, 90, 365];
+const DAY_MS = 86_400_000;
+
 function AddKey({ question, onClose, onMade }: AddProps) {
   const [name, setName] = useState("");
   const [description, setDescription] = useState("");
   const [metricsOnly, setMetricsOnly] = useState(false);
+  const [role, setRole] = useState("");
+  const [stackId, setStackId] = useState("");
+  const [days, setDays] = useState("");
   const made = useRef<ApiKey | null>(null);
   const add = async () => {
-    made.current = await post<ApiKey>(question.list, { name, description: description || null, metricsOnly });
+    const expires = days ? Math.round(clock.value) + Number(days) * DAY_MS : null;
+    const limits = { role: role || null, stackId: stackId || null, expires, metricsOnly };
+    made.current = await post<ApiKey>(question.list, { name, description: description || null, ...limits });
     await question.after();
   };
   // One window at a time, or the focus would leave the second one when the first closes.
@@ -260,6 +304,36 @@ function AddKey({ question, onClose, onMade }: AddProps) {
     <Ask title={words.add} verb={common.create} onClose={close} act={add}>
       <TextField label={common.name} value={name} onChange={setName} isRequired />
       <TextField label={common.description} value={description} onChange={setDescription} />
+      {question.list === listUrl("apikeys") && (
+        <>
+          <Choice
+            label={words.role}
+            hint={words.roleHint}
+            value={role}
+            onChange={setRole}
+            options={[{ value: "", label: words.yours }, ...ROLES.map((value) => ({ value, label: value }))]}
+          />
+          <Choice
+            label={words.stack}
+            hint={words.stackHint}
+            value={stackId}
+            onChange={setStackId}
+            options={[
+              { value: "", label: words.allStacks },
+              ...stacks().map((row) => ({ value: row.id, label: row.name ?? row.id })),
+            ]}
+          />
+        </>
+      )}
+      <Choice
+        label={words.expires}
+        value={days}
+        onChange={setDays}
+        options={[
+          { value: "", label: words.never },
+          ...LIFETIMES_DAYS.map((each) => ({ value: `${each}`, label: words.inDays(each) })),
+        ]}
+      />
       <Flag label={words.metrics} hint={words.metricsHint} value={metricsOnly} onChange={setMetricsOnly} />
     </Ask>
   );

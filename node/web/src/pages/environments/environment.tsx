@@ -4,11 +4,11 @@ import { useEffect, useState } from "preact/hooks";
 import { get, post, put } from "../../api/client.ts";
 import { changedFields, withChanges } from "../../api/edits.ts";
 import type { Identity, Project, ProjectMember } from "../../api/types.ts";
-import { me, readProjects } from "../../context.ts";
+import { isAdmin, me, readProjects } from "../../context.ts";
 import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { Finder, keyOf, nameOf } from "../../parts/identities.tsx";
-import { Remove } from "../../parts/inputs.tsx";
+import { Flag, Remove } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { useTitle } from "../../parts/title.ts";
 import { go, type PageProps } from "../../router.ts";
@@ -19,6 +19,9 @@ import { OrchestrationChoice } from "./choice.tsx";
 const words = speak(
   {
     add: "Add environment",
+    privileges: "Allow host privileges",
+    privilegesSay:
+      "Privileged containers, host folders, and the clients of Swarm and Kubernetes. Owners, members and keys can then become root on a host, and so administer all environments. Only administrators change this.",
     members: "Members",
     open: "Access control is off: everybody may do everything here. Members matter once it is on.",
     find: "Add a member: a person or a group",
@@ -34,6 +37,9 @@ const words = speak(
   },
   {
     add: "添加环境",
+    privileges: "允许主机特权",
+    privilegesSay:
+      "特权容器、主机目录，以及 Swarm 和 Kubernetes 的客户端。所有者、成员和 key 因此可以成为主机的 root，进而管理所有环境。只有管理员可以更改。",
     members: "成员",
     open: "访问控制已关闭：任何人都可以在此执行任何操作。开启后成员设置才会生效。",
     find: "添加成员：人或组",
@@ -161,11 +167,13 @@ function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise
   const [name, setName] = useState(project.name ?? "");
   const [description, setDescription] = useState(project.description ?? "");
   const [orchestration, setOrchestration] = useState(project.orchestration);
-  const [saved, setSaved] = useState({ name, description, orchestration });
-  const changed = changedFields(saved, { name: name.trim(), description, orchestration });
+  const [allowHostPrivileges, setAllowed] = useState(project.allowHostPrivileges);
+  const entered = { name: name.trim(), description, orchestration, allowHostPrivileges };
+  const [saved, setSaved] = useState(entered);
+  const changed = changedFields(saved, entered);
   const [isAsked, error, run] = useAction(async () => {
     await put(project.links["self"] ?? "", changed);
-    setSaved({ name: name.trim(), description, orchestration });
+    setSaved(entered);
     await Promise.all([readProjects(), onSaved()]);
   });
   const isChanged = Object.keys(changed).length > 0;
@@ -180,6 +188,9 @@ function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise
         <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
         <TextField label={common.description} value={description} onChange={setDescription} />
         <OrchestrationChoice value={orchestration} onChange={setOrchestration} />
+      </fieldset>
+      <fieldset class="stack" disabled={!isAdmin()}>
+        <Flag label={words.privileges} hint={words.privilegesSay} value={allowHostPrivileges} onChange={setAllowed} />
       </fieldset>
       <Problem error={error} />
       {mayChange && (

@@ -2,8 +2,8 @@
 import { Boxes } from "lucide";
 import { useState } from "preact/hooks";
 import { remove } from "../../api/client.ts";
-import type { Project, Schema } from "../../api/types.ts";
-import { homeOf, openAny, projects, readProjects, store } from "../../context.ts";
+import type { Project } from "../../api/types.ts";
+import { homeOf, isAdmin, openAny, projects, readProjects, store } from "../../context.ts";
 import { Ask } from "../../parts/dialog.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { ListPage } from "../../parts/page.tsx";
@@ -21,6 +21,7 @@ const words = speak(
     open: "Open",
     isOpen: "open",
     isDefault: "default",
+    privileged: "host privileges",
     defaultSays: "Used when no environment is named",
     none: "No environments yet",
     deleteTitle: (name: string) => `Delete the environment ${name}?`,
@@ -32,6 +33,7 @@ const words = speak(
     open: "打开",
     isOpen: "已打开",
     isDefault: "默认",
+    privileged: "主机特权",
     defaultSays: "未指定环境时，主机和应用栈会放在这里",
     none: "还没有环境",
     deleteTitle: (name: string) => `删除环境 ${name}？`,
@@ -56,13 +58,13 @@ export default function Environments() {
   const [doomed, setDoomed] = useState<Project | null>(null);
   // Administrators see those of others, too.
   const { value, error } = useLoaded<{ data: Project[] }>("/v1/projects?all=true&limit=-1", [projects.value]);
-  const schema = useLoaded<Schema>("/v1/schemas/project").value;
+  const creators = useLoaded<{ activeValue: string }>("/v1/settings/environment.creators").value?.activeValue;
   const rows = value?.data.filter((row) => row.state !== "removed" && row.state !== "purged") ?? [];
   return (
     <ListPage
       words={words}
       icon={Boxes}
-      add={schema?.collectionMethods.includes("POST") && { label: words.add, to: "/settings/env/add" }}
+      add={(isAdmin() || creators === "users") && { label: words.add, to: "/settings/env/add" }}
       error={error}
       rows={rows}
       isLoaded={value !== null || error !== null}
@@ -96,6 +98,7 @@ const columns = (onDelete: (row: Project) => void): readonly Column<Project>[] =
       <div class="line">
         <a href={`/settings/env/${row.id}`}>{row.name || row.id}</a>
         {row.id === store.value?.projectId && <span class="tag">✓ {words.isOpen}</span>}
+        {row.allowHostPrivileges && <span class="tag">{words.privileged}</span>}
         {row.id === DEFAULT && (
           <span class="tag" title={words.defaultSays}>
             {words.isDefault}

@@ -1,0 +1,139 @@
+"""Confinement: what a requester without privileges on hosts may change.  Pure.
+
+Root on any host administers the whole cluster, so an environment is a security boundary only as long as its members and
+keys cannot become root. They are *confined* unless an administrator has allowed host privileges for the environment. A
+key for one stack is always confined.
+
+The rule judges the rows that a command has written, whatever the command is, and refuses types of rows that it does not
+know. node.api.resources.privileged covers the operations that write no rows. See docs/security.md, "Host privileges".
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec.structs import replace
+
+from node import model as m
+from node.model import Confinement, Container, Environment, RefusedError, Service, State
+from node.state.protection import Protection, host_privileges_of, is_harmless, launches_in
+from node.state.resources.volumes import is_folder
+from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.tables.members import find_account
+from node.state.tables.secret_files import secrets_by_name
+
+_ORDINARY_TYPES = (
+    m.AlertReceiver, m.AlertSilence, m.ApiKey, m.Certificate, Container, m.Password, m.ProjectMember, m.PullTask,
+    m.Registry, m.RegistryCredential, m.SecondFactor, m.Secret, Service, m.Stack, m.VolumeTask,
+)  # fmt: skip
+"""The types of rows that confined requesters may write."""
+_ORDINARY_FIELDS: dict[type, tuple[str, ...]] = {
+    m.BackupRepository: ("backup", "backup_changed_at"),
+    m.Host: ("volumes", "anonymous_volumes", "outdated_volumes"),
+}
+"""The fields that confined requesters may change in rows of other types."""
+
+
+def is_accepted(state: State, environment: Environment) -> bool:
+    """Return whether an administrator has created an environment, or has accepted it by giving it a host."""
+    creator = find_account(state, environment.creator or 0)
+    if environment.creator is None or (creator is not None and creator.kind == "admin"):
+        return True
+    return any(each.environment_id == environment.id and each.removed is None for each in state.hosts.values())
+
+
+def allows_host_privileges(state: State, environment: Environment) -> bool:
+    """Return whether the owners, members and keys of an environment may become root on its hosts."""
+    return not environment.is_confined and is_accepted(state, environment)
+
+
+def _advice(confinement: Confinement) -> str:
+    if confinement.stack_id is not None:
+        return "use other credentials than a key for one stack"
+    return "ask an administrator to do this, or to run `node env update ENVIRONMENT --host-privileges`"
+
+
+def needs_privileges(what: str, confinement: Confinement) -> str:
+    """Return the message that refuses `what`, such as "changing a host", to a confined requester."""
+    return f"{what} needs privileges on hosts, which you do not have here: {_advice(confinement)}"
+
+
+def why_read_only(state: State, protection: Protection, confinement: Confinement, row: object) -> str | None:
+    """Return why a confined requester may not change or enter `row`, or None.  `protection` is that of hosts."""
+    stack = state.stacks.get(confinement.stack_id or 0)
+    if confinement.stack_id is not None and (stack is None or not _belongs_to(stack, row)):
+        return f"this key changes only the stack {stack.name if stack else 'for which it was made'}: use another key"
+    return protection.why_protected(state, row, "you", _advice(confinement))
+
+
+def _belongs_to(stack: m.Stack, row: object) -> bool:
+    match row:
+        case m.Stack():
+            return (row.id, row.name) == (stack.id, stack.name)  # With another name it would own other volumes.
+        case Service() | Container():
+            return row.stack_id == stack.id
+        case m.Secret():
+            return row.owner == stack.id or _is_named_after(stack, row.name, "_.")
+    return isinstance(row, m.PullTask)
+
+
+def _is_named_after(stack: m.Stack, name: str, separators: str = "_") -> bool:
+    """Whether a name has the prefix that `node compose` gives it.  Names of stacks contain none of the separators."""
+    return name.lower().startswith(tuple(stack.name.lower() + each for each in separators))
+
+
+def check_confined(
+    state: State, protection: Protection, confinement: Confinement, written: Iterable[tuple[Any, Any]]
+) -> None:
+    """Raise RefusedError unless a confined requester may make the changes in `written`, given as (old, new) rows.
+
+    `state` includes the changes. `protection` is that of hosts from before them, as for `Protection.check`.
+    """
+    for old, new in (pair for pair in written if not is_harmless(*pair)):
+        if new is None and isinstance(old, m.VolumeTask):
+            continue  # A new task has made room.
+        for row in filter(None, (old, new)):
+            if why := why_read_only(state, protection, confinement, row):
+                raise RefusedError("Forbidden", why)
+        if not _is_ordinary(old, new):
+            raise RefusedError("Forbidden", needs_privileges(f"changing {m.TABLE_OF[type(old or new)]}", confinement))
+        if found := _find_privilege(new):
+            raise RefusedError("Forbidden", needs_privileges(f"{found[0]} {found[1][:60]!a}", confinement), found[0])
+        if confinement.stack_id is not None and isinstance(new, Service):
+            _check_own_data(state, state.stacks[confinement.stack_id], old, new)
+
+
+def _is_ordinary(old: Any, new: Any) -> bool:
+    if isinstance(old or new, _ORDINARY_TYPES):
+        return True
+    fields = _ORDINARY_FIELDS.get(type(old), ())
+    return new is not None and old == replace(new, **{name: getattr(old, name) for name in fields})
+
+
+def _find_privilege(row: object) -> tuple[str, str] | None:
+    """Return an API field, with its value, by which `row` reaches into a host."""
+    if isinstance(row, Service | Container):
+        return next(host_privileges_of(row), None)
+    if not isinstance(row, m.VolumeTask):
+        return None
+    if row.dead_host_id:
+        return "deadHostId", f"1h{row.dead_host_id}"
+    for each in row.volumes:
+        # An anonymous volume that is no service's may belong to a privileged container.
+        if is_folder(each.name) or (ANONYMOUS_VOLUME.match(each.name) and not each.service_id):
+            return "volumes", each.title
+    return None
+
+
+def _check_own_data(state: State, stack: m.Stack, old: Service | None, new: Service) -> None:
+    """Refuse to give a service volumes or secrets of other stacks, other than those that it has already."""
+    added = _data_of(new) - (_data_of(old) if old else set())
+    secrets = secrets_by_name(state, stack.environment_id) if added else {}
+    for field, name in sorted(added):
+        if not _is_named_after(stack, name) and not (field == "secrets" and _belongs_to(stack, secrets.get(name))):
+            rule = f"a key for the stack {stack.name} adds only volumes and secrets called {stack.name}_…"
+            raise RefusedError("Forbidden", f"{rule}: ask a member to add {name[:60]!a}", field)
+
+
+def _data_of(row: Service) -> set[tuple[str, str]]:
+    volumes = {("dataVolumes", name) for each in launches_in(row) for name in each.named_volumes}
+    return volumes | {("secrets", name) for each in launches_in(row) for name in each.secret_names}

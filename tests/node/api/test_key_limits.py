@@ -1,0 +1,147 @@
+"""API keys have a role, an expiry and a stack; keys and webhooks never outlast the rights of their creator."""
+
+from typing import Any
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from node import commands as c
+from node.api.definitions.streams import why_access_lost
+from node.auth import tickets
+from node.model import MemberRole, State
+from tests.node.api.client import KEYS, Client
+from tests.node.api.test_restricted import INSIDE, PLAIN, SHELL, Attacker, Site, secret, upgrade
+from tests.node.api.world import Caller
+
+PRIVILEGED = {**PLAIN, "privileged": True}
+
+
+@pytest.fixture(scope="module")
+def built_site() -> Site:
+    return trio.run(Site().build)
+
+
+@pytest.fixture
+def site(built_site: Site) -> Site:
+    built_site.role = "member"
+    built_site.world.replica.restore(built_site.start)
+    return built_site
+
+
+async def use_new_key(site: Site, **limits: Any) -> Any:
+    """Create a key, make the site's further requests with it, and return it."""
+    answer = await site.ask("POST", "apikeys", limits)
+    assert answer.status == 201, answer.body
+    client = Client(site.world.replica, key=(answer.body["publicValue"], answer.body["secretValue"]))
+    client.api, site.role = site.world.root.api, answer.body["publicValue"]
+    site.world.callers += (Caller(site.role, client, ()),)
+    return answer.body
+
+
+def demote(site: Site, role: MemberRole | None) -> None:
+    member = next(row for row in site.start.members.values() if row.role == "member")
+    site.world.replica.apply(c.ChangeMember(environment_id=5, uuid="u", external_id=member.external_id, role=role))
+
+
+async def statuses(site: Site) -> list[int]:
+    """The answers to a read, an ordinary change and a privileged one."""
+    asked = (("GET", None), ("POST", PLAIN), ("POST", PRIVILEGED))
+    return [(await site.ask(method, "containers", body)).status for method, body in asked]
+
+
+BY_ROLE = {"member": [200, 201, 201], "restricted": [200, 201, 403], "readonly": [200, 405, 405], None: [401] * 3}
+
+
+@pytest.mark.parametrize("role", ["member", "restricted", "readonly"])
+async def test_key_has_the_role_that_was_asked_for(site: Site, role: str) -> None:
+    assert (await use_new_key(site, role=role))["role"] == role
+    assert await statuses(site) == BY_ROLE[role]
+
+
+@pytest.mark.parametrize("generations", [1, 2])
+@pytest.mark.parametrize("role", BY_ROLE)
+async def test_key_has_at_most_the_current_role_of_its_creator(
+    site: Site, role: Any, generations: int, autojump_clock: MockClock
+) -> None:
+    for _ in range(generations):
+        key = await use_new_key(site)
+    replica = site.world.replica
+    shell = tickets.read(KEYS, (await site.ask("POST", "container mine?execute", SHELL)).body["token"], replica.now)
+    demote(site, role)
+    assert await statuses(site) == BY_ROLE[role]
+    assert bool(why_access_lost(replica.state, shell or {}, replica.now)) == (role in ("readonly", None))
+    shown = (await site.world.root.get(key["links"]["self"])).body
+    assert (shown["role"], bool(shown["whyRefused"])) == (role, role is None)
+
+
+async def test_key_ends_with_the_key_that_made_it(site: Site, autojump_clock: MockClock) -> None:
+    leaked = await use_new_key(site)
+    await use_new_key(site)
+    assert (await site.ask("POST", "apikeys", {})).status == 403
+    await site.world.root.ask("DELETE", leaked["links"]["self"])
+    assert await statuses(site) == BY_ROLE[None]
+
+
+async def test_key_expires_and_leaves_nothing_that_lasts_longer(site: Site, autojump_clock: MockClock) -> None:
+    await use_new_key(site, expires=site.world.replica.now + 1000)
+    for what in ("apikeys", "webhooks"):
+        assert (await site.ask("POST", what, {"environmentId": site.made["stack free"]["id"]})).status == 403
+    site.world.replica.now += 1000
+    assert await statuses(site) == BY_ROLE[None]
+
+
+async def test_limit_that_would_not_hold_is_refused(site: Site) -> None:
+    foreign = next(row.id for row in site.start.stacks.values() if row.environment_id == 7)
+    for site.role, body, status in (
+        ("user", {"role": "readonly"}, 422),
+        ("restricted", {"role": "member"}, 403),
+        ("member", {"stackId": f"1e{foreign}"}, 422),
+    ):
+        assert (await site.ask("POST", "apikeys", body)).status == status
+
+
+async def test_key_for_a_stack_deploys_it_without_the_data_of_others(site: Site) -> None:
+    await use_new_key(site, stackId=site.made["stack free"]["id"])
+    own = {"dataVolumes": ["mine:/mine", "free_new:/new"], **secret("free")}
+    for more in ({"dataVolumes": ["mine:/mine", "files:/theirs"]}, secret("script"), {"privileged": True}):
+        assert (await site.ask("POST", "mine?upgrade", upgrade(own | more))).status == 403
+    assert (await site.ask("PUT", "stack free", {"name": "removed-earlier"})).status == 403
+    assert (await site.ask("POST", f"{INSIDE}/containers/1i1?execute", SHELL)).status == 403
+    assert (await site.ask("POST", "container mine?execute", SHELL)).status == 200
+    assert (await site.ask("POST", "mine?upgrade", upgrade(own))).status == 202
+
+
+async def test_no_requests_with_a_key_for_a_stack_change_anything_else(site: Site) -> None:
+    def others(state: State) -> list[Any]:
+        rows: list[Any] = [*state.services.values(), *state.containers.values()]
+        tables = (state.api_keys, state.secrets, state.registries, state.certificates, state.volume_tasks, state.hosts)
+        return [[row for row in rows if row.stack_id != own], {**state.stacks, own: None}, tables]
+
+    await use_new_key(site, stackId=site.made["stack free"]["id"])
+    replica, own, attacker = site.world.replica, site.number("stack free"), Attacker(site, 1)
+    before = replica.state
+    for method, url, type_ in await attacker.requests():
+        await site.ask(method, url, attacker.body(method, type_))
+        assert others(replica.state) == others(before), (method, url)
+    assert replica.state.stacks[own] != before.stacks[own]
+
+
+@pytest.mark.parametrize(
+    ("role", "has_switch", "wanted"),
+    [
+        ("member", True, [202, 202]),
+        ("member", False, [202, 403]),
+        ("restricted", True, [202, 403]),
+        ("readonly", True, [403, 403]),
+        (None, True, [403, 403]),
+    ],
+)
+async def test_webhook_has_the_current_rights_of_its_creator(
+    site: Site, role: Any, has_switch: bool, wanted: list[int]
+) -> None:
+    bodies = ({"environmentId": site.made[f"stack {name}"]["id"]} for name in ("free", "ops"))
+    urls = [(await site.ask("POST", "webhooks", body)).body["url"] for body in bodies]
+    demote(site, role)
+    site.world.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=has_switch))
+    assert [(await Client(site.world.replica).post(url)).status for url in urls] == wanted
