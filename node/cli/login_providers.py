@@ -76,6 +76,7 @@ def _settings(session: ApiSession, kind: ProviderKind, options: Json) -> Json:
             raise click.UsageError(f"Missing option '--{setting.name.replace('_', '-')}'.")
         if name in _REALM_FIELDS and body[name] != old.get(name):
             body["allowedIdentities"] = []  # Another server has other ids.
+            body["accessMode"] = "restricted"
     return {**body, "accessMode": options["site_access"] or body["accessMode"], "enabled": False}
 
 
@@ -149,7 +150,7 @@ def _command(kind: ProviderKind) -> click.Command:
     lines = "the service account's password, then yours" if kind in DIRECTORIES else "the client secret"
     options = [
         *map(_option, msgspec.structs.fields(KINDS[kind].settings)),
-        click.option("--site-access", type=click.Choice(MODES), help=f"At first {KINDS[kind].access_mode}."),
+        click.option("--site-access", type=click.Choice(MODES), help="At first restricted."),
         *([click.option("--login", metavar="LOGIN", help="Your login in the directory.")] * (kind in DIRECTORIES)),
         click.option("--password-stdin", is_flag=True, help=f"Read from standard input: {lines}."),
         connection_options(),

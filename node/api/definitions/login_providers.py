@@ -56,7 +56,7 @@ def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
         KINDS[kind].secret_field: None,
         "name": kind,
         "enabled": row is not None and row.state == "active",
-        "accessMode": KINDS[kind].access_mode if row is None else row.access_mode,
+        "accessMode": "restricted" if row is None else row.access_mode,
         "allowedIdentities": [external_values(each, call.urls) for each in (row.allowed if row else ())],
         **({} if kind in DIRECTORIES else {"setUpUrl": _setup_url(call, row)}),
     }
@@ -158,7 +158,7 @@ def _field(setting: msgspec.structs.FieldInfo) -> Field:
 
 
 def _definition(kind: ProviderKind) -> Definition:
-    modes: dict[str, Any] = {"options": ("restricted", "unrestricted"), "default": KINDS[kind].access_mode}
+    modes: dict[str, Any] = {"options": ("restricted", "unrestricted"), "default": "restricted"}
     return Definition(
         id=kind,
         plural=f"{kind}s",

@@ -10,7 +10,7 @@ from node.auth.providers.github import GitHub, GitHubSettings
 from node.auth.providers.ldap import ActiveDirectory, ActiveDirectorySettings, LdapSettings, OpenLdap, OpenLdapSettings
 from node.auth.providers.oidc import Oidc, OidcSettings
 from node.auth.providers.provider import Provider, ProviderError
-from node.model import AccessMode, ProviderKind
+from node.model import ProviderKind
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,11 +24,6 @@ class KindOfProvider:
     """The name of the API field that carries the provider's secret."""
     realm: Callable[[Any], str]
     """Returns the realm, given the parsed settings."""
-    access_mode: AccessMode
-    """Who may log in by default: any user of the provider (`unrestricted`), or only admitted ones (`restricted`).
-
-    It is `restricted` for providers such as GitHub or Google, where anybody has an account.
-    """
 
 
 def _ldap_realm(settings: LdapSettings) -> str:
@@ -38,16 +33,10 @@ def _ldap_realm(settings: LdapSettings) -> str:
 
 
 KINDS: Mapping[ProviderKind, KindOfProvider] = {
-    "openldapconfig": KindOfProvider(OpenLdapSettings, OpenLdap, "serviceAccountPassword", _ldap_realm, "unrestricted"),
-    "ldapconfig": KindOfProvider(
-        ActiveDirectorySettings, ActiveDirectory, "serviceAccountPassword", _ldap_realm, "unrestricted"
-    ),
-    "githubconfig": KindOfProvider(
-        GitHubSettings, GitHub, "clientSecret", lambda each: each.web_url.lower(), "restricted"
-    ),
-    "oidcconfig": KindOfProvider(
-        OidcSettings, Oidc, "clientSecret", lambda each: each.issuer.rstrip("/"), "restricted"
-    ),
+    "openldapconfig": KindOfProvider(OpenLdapSettings, OpenLdap, "serviceAccountPassword", _ldap_realm),
+    "ldapconfig": KindOfProvider(ActiveDirectorySettings, ActiveDirectory, "serviceAccountPassword", _ldap_realm),
+    "githubconfig": KindOfProvider(GitHubSettings, GitHub, "clientSecret", lambda each: each.web_url.lower()),
+    "oidcconfig": KindOfProvider(OidcSettings, Oidc, "clientSecret", lambda each: each.issuer.rstrip("/")),
 }
 GITHUB = "githubconfig"
 DIRECTORIES = ("openldapconfig", "ldapconfig")

@@ -14,6 +14,7 @@ from node.auth.access import Credentials, authenticate_caller, reauthenticate
 from node.auth.approvals import request_of
 from node.auth.providers.calls import THREADS_PER_LANE, VALID_MS
 from node.auth.providers.confirmations import RENEW_MS, AccountConfirmer
+from node.auth.providers.kinds import KINDS
 from node.auth.providers.provider import ProviderError, ProviderIdentity
 from node.commands import AdmitPerson, ConfirmPerson
 from node.model import ExternalIdentity
@@ -29,7 +30,12 @@ from tests.fakes.states import LET_USERS_CREATE_ENVIRONMENTS, admit
 from tests.node.api.client import Answer, Client
 
 CONFIG = "/v1/openldapconfigs"
-SETTINGS = {"server": "ldap.example.com", "domain": "dc=example,dc=com", "serviceAccountUsername": "cn=corral"}
+SETTINGS = {
+    "server": "ldap.example.com",
+    "domain": "dc=example,dc=com",
+    "serviceAccountUsername": "cn=corral",
+    "accessMode": "unrestricted",
+}
 LOCAL_PASSWORD = "a long local password"
 GROUP = {"externalIdType": OPS.type, "externalId": OPS.id}
 
@@ -344,3 +350,10 @@ async def test_a_flood_from_one_address_does_not_keep_others_from_the_provider(o
                 answers.release()
         finally:
             answers.release(3 * THREADS_PER_LANE)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_new_provider_has_restricted_site_access(office: Office, kind: str) -> None:
+    root = Client(office.replica, is_local=True)
+    assert (await root.get(f"/v1/{kind}s/{kind}")).body["accessMode"] == "restricted"
+    assert (await root.get(f"/v1/schemas/{kind}")).body["resourceFields"]["accessMode"]["default"] == "restricted"
