@@ -211,6 +211,17 @@ def _moves_tag(launch: LaunchConfig) -> bool:
     return "@" in launch.image or launch.platform is not None or PULL_LABEL in launch.labels
 
 
+class Objection(msgspec.Struct, frozen=True):
+    """One reason why a restricted member may not make a change."""
+
+    summary: str
+    """What a service gets by the change, for the plan of a stack; it completes "the service has …"."""
+    refusal: str
+    field: str | None = None
+    is_backup: bool = False
+    """Whether it concerns only backup settings, which give a service no access to anything."""
+
+
 class Protection(msgspec.Struct, frozen=True):
     """The assets that are read-only for restricted members, or for confined requesters, in one state."""
 
@@ -225,15 +236,20 @@ class Protection(msgspec.Struct, frozen=True):
 
     def why_protected(self, state: State, row: object, who: str, advice: str) -> str | None:
         """Return why `who` may only read `row`, ending with `advice`; None if `row` influences nothing protected."""
+        found = self._find_influence(state, row)
+        return found and f"{found[1]}, so {who} may only read it: {_ALTERNATIVES.get(found[0], '')}{advice}"
+
+    def _find_influence(self, state: State, row: Any) -> tuple[Kind, str] | None:
+        """Return the kind of the first protected asset that `row` touches, and a sentence on why it is protected."""
         asset = next((each for each in _touched(state, row) if each in self.reasons), None) if self.reasons else None
         if asset is None:
             return None
         reason = self.reasons[asset]
-        subject, way = _title(state, reason), _ALTERNATIVES.get(asset[0], "")
+        subject = _title(state, reason)
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
         power = "can read private keys" if reason[0] == "balancer" else "has privileges on its host"
-        return f"{subject} {power}, so {who} may only read it: {way}{advice}"
+        return asset[0], f"{subject} {power}"
 
     def check(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
         """Raise RefusedError unless a restricted member may make the changes in `written`, given as (old, new) rows.
@@ -241,33 +257,41 @@ class Protection(msgspec.Struct, frozen=True):
         Call this on the `Protection` from before the command. That is sufficient: the protected set can only grow if a
         written row is itself privileged or touches a protected asset, and both cases are refused.
         """
+        if found := next(self.objections(state, written), None):
+            raise RefusedError("Forbidden", found.refusal, found.field)
+
+    def objections(self, state: State, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
+        """Yield all reasons for which `check` refuses the changes in `written`."""
         written = list(written)
         rows = [row for pair in written if not is_harmless(*pair) for row in pair if row is not None]
         for row in rows:
             if not isinstance(row, _CHECKED_TYPES):
-                raise RefusedError("Forbidden", f"your role restricted changes no {m.TABLE_OF[type(row)]}: {ASK}")
+                table = m.TABLE_OF[type(row)]
+                yield Objection(f"access to {table}", f"your role restricted changes no {table}: {ASK}")
             if (why := self.why_read_only(state, row)) is not None:
-                raise RefusedError("Forbidden", why)
+                found = self._find_influence(state, row)
+                yield Objection(f"access to what is protected: {found[1] if found else why}", why)
         for row in rows:
             if isinstance(row, Service) and row.launch.is_balancer:
-                raise RefusedError("Forbidden", f"your role restricted makes no load balancers: use a domain, or {ASK}")
-            if isinstance(row, Service | Container) and (found := next(privileges_of(row), None)):
-                detail = f"{found[0]} {found[1][:60]!a} gives privileges on the host that your role restricted lacks"
-                raise RefusedError("Forbidden", f"{detail}: {ASK}", found[0])
-        self._check_selected(state, written)
-        self._check_ports(written)
-        _check_backup_settings(written)
+                refusal = f"your role restricted makes no load balancers: use a domain, or {ASK}"
+                yield Objection("the rights of a load balancer, which can read private keys", refusal)
+            for field, value in privileges_of(row) if isinstance(row, Service | Container) else ():
+                detail = f"{field} {value[:60]!a} gives privileges on the host that your role restricted lacks"
+                yield Objection(f"{field} {value[:200]}", f"{detail}: {ASK}", field)
+        yield from self._selector_objections(state, written)
+        yield from self._port_objections(written)
+        yield from _backup_objections(written)
 
-    def _check_ports(self, written: Iterable[tuple[Any, Any]]) -> None:
-        """Refuse to wait for a port of the built-in balancer; who has one already may give it up."""
+    def _port_objections(self, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
+        """Object to waiting for a port of the built-in balancer; who has one already may give it up."""
         for old, new in written:
             if isinstance(new, Service) or (isinstance(new, Container) and new.service_id is None):
                 for _, _, port in sorted(self.reasons.keys() & (_ports(new) - _ports(old) if old else _ports(new))):
                     detail = f"port {port} gets the requests for all domains, so your role restricted cannot publish it"
-                    raise RefusedError("Forbidden", f"{detail}: use a domain, or {ASK}", "ports")
+                    yield Objection(f"port {port} of all domains", f"{detail}: use a domain, or {ASK}", "ports")
 
-    def _check_selected(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
-        """Refuse labels that would make a service one more target of a load balancer."""
+    def _selector_objections(self, state: State, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
+        """Object to labels that would make a service one more target of a load balancer."""
         labelled = [(old.launch.labels if old else {}, new) for old, new in written if isinstance(new, Service)]
         changed = [(before, row) for before, row in labelled if before != row.launch.labels]
         for asset in [each for each in self.reasons if each[0] == "selector"] if changed else ():
@@ -276,18 +300,23 @@ class Protection(msgspec.Struct, frozen=True):
                 is_found = row.environment_id == environment_id and matches(selector, row.launch.labels)
                 if is_found and not matches(selector, before):
                     detail = f"{_title(state, self.reasons[asset])} sends traffic to services with {selector[:60]}"
-                    raise RefusedError("Forbidden", f"{detail}: use another label, or {ASK}", "labels")
+                    yield Objection(f"a selected label: {detail}", f"{detail}: use another label, or {ASK}", "labels")
 
 
-def _check_backup_settings(written: Iterable[tuple[Any, Any]]) -> None:
-    """Refuse to set, change or end a schedule: it fills the environment's repository, and deletes snapshots there."""
+def _backup_objections(written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
+    """Object to any change of a schedule: it fills the environment's repository, and deletes snapshots there."""
     for old, new in written:
         if isinstance(new, Service) and new.backup != (old.backup if old else None):
-            raise RefusedError("Forbidden", f"your role restricted cannot change backup settings: {ASK}", "backup")
+            detail = f"your role restricted cannot change backup settings: {ASK}"
+            yield Objection(_format_settings([new.backup or {}]), detail, "backup", is_backup=True)
         is_asked_for = isinstance(new, Service) or (isinstance(new, Container) and new.service_id is None)
         if is_asked_for and _schedules_of(new) != (_schedules_of(old) if old else []):
             detail = f"your role restricted cannot change the labels {BACKUP_LABEL}: {ASK}"
-            raise RefusedError("Forbidden", detail, "labels")
+            yield Objection(_format_settings(_schedules_of(new)), detail, "labels", is_backup=True)
+
+
+def _format_settings(settings: Iterable[Mapping[str, str]]) -> str:
+    return " ".join(f"{key}={value}" for each in settings for key, value in sorted(each.items())) or "inherit"
 
 
 def _schedules_of(row: Service | Container) -> list[dict[str, str]]:

@@ -16,14 +16,14 @@ from node.api.definitions.definition import Definition, Values, define
 from node.commands import AnyCommand, CreateStack, UpgradeStack
 from node.compose.project import to_compose_service
 from node.http.server.errors import ApiError
-from node.model import Done, Refused, RefusedError, Service, Stack, State
+from node.model import Change, Done, Refused, RefusedError, Service, Stack, State
 from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import Scheduler, Unschedulable
 from node.runtime.checkpoints import list_off_loop, off_loop
 from node.state.apply import apply
-from node.state.protection import launches_in
+from node.state.protection import Objection, ProtectionCache, launches_in
+from node.state.resources.domain_claims import claimed_by
 from node.state.rules.affinity import is_global
-from node.state.rules.privileges import host_privileges
 from node.state.service_kinds import runs_containers
 from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.domains import format_domain
@@ -55,7 +55,8 @@ def _values(call: Call, row: StackPlan) -> Values:
 _SERVICES = (
     "each service of the stack with `name`, `scale` (null: one on each host, or none), `change` (add, upgrade, "
     "update, none, or unnamed if the files do not have it), `differences` (`field`, `old`, `new`), and as lists of "
-    "texts its `privileges` (on hosts, and the volumes and secrets of others), its `domains`, and all its `secrets`"
+    "texts its `privileges` (what restricted members are refused, except backup settings, and the volumes and "
+    "secrets of others), its `domains`, and all its `secrets`"
 )
 STACK_PLAN = Definition(
     id="stackPlan",
@@ -94,15 +95,15 @@ def plan_unsupported_error() -> ApiError:
     return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
 
 
-async def _try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[State, Done]:
-    """Return the state that a command would lead to, and its result; raises its refusal."""
+async def _try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[State, Done, tuple[Change, ...]]:
+    """Return the state that a command would lead to, its result and the changed rows; raises its refusal."""
     # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
     at = max(now, state.last_at)
     applied = await off_loop(lambda: apply(state, command, at=at))
     result = applied.result
     if isinstance(result, Refused):
         raise RefusedError(result.code, result.message, result.field)
-    return applied.state, result
+    return applied.state, result, applied.changes
 
 
 async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
@@ -113,11 +114,11 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
     """
     if not isinstance(command, CreateStack | UpgradeStack):
         raise plan_unsupported_error()
-    after, done = await _try_on_copy(call.state, command, call.now)
+    after, done, changes = await _try_on_copy(call.state, command, call.now)
     stack = after.stacks[done.id]
     rows = [row for row in after.services.values() if row.stack_id == stack.id and row.removed is None]
     plan = StackPlan([], [], stack.warnings)
-    await list_off_loop(_fill(plan, call.state, after, rows, command))
+    await list_off_loop(_fill(plan, call.state, after, rows, command, changes))
     if call.query.get(IF_PLAN, plan.digest) != plan.digest:
         detail = "the stack or the cluster has changed since this plan was made: look at the new plan, then try again"
         raise ApiError("PreconditionFailed", detail, status=412)
@@ -125,16 +126,30 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
 
 
 def _fill(
-    plan: StackPlan, before: State, after: State, rows: list[Service], command: CreateStack | UpgradeStack
+    plan: StackPlan,
+    before: State,
+    after: State,
+    rows: list[Service],
+    command: CreateStack | UpgradeStack,
+    changes: tuple[Change, ...],
 ) -> Iterator[None]:
     foreign = _find_foreign(before, after.stacks[rows[0].stack_id]) if rows else set()
+    protection = ProtectionCache().protection_in(before)
+    own = {Change("services", row.id) for row in rows}
+    others = (_versions(before, after, each) for each in changes if each not in own)
+    # Objections to other rows, such as the stack and its secrets, concern all services of the files.
+    shared = list(dict.fromkeys(protection.objections(after, others)))
     for row in rows:
         is_named = isinstance(command, CreateStack) or row.name.lower() in map(str.lower, command.links)
-        change, differences = _change(before, after, row) if is_named else ("unnamed", [])
+        objections = [
+            *protection.objections(after, [(before.services.get(row.id), row)]),
+            *(shared if is_named else ()),
+        ]
+        change, differences = _change(before, after, row, objections) if is_named else ("unnamed", [])
         scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
         plan.services.append(
             {"name": row.name, "scale": scale, "change": change, "differences": differences}
-            | _requested_access(row, foreign)
+            | _requested_access(row, objections, foreign)
         )
         yield
     added = [row for row in rows if row.id not in before.services and row.scale]
@@ -146,6 +161,14 @@ def _fill(
             ):
                 plan.unplaced.append({"name": row.name, "why": found.why})
             yield
+
+
+def _versions(before: State, after: State, change: Change) -> tuple[Any, Any]:
+    return getattr(before, change.table).get(change.id), getattr(after, change.table).get(change.id)
+
+
+def _domains(row: Service) -> list[str]:
+    return [format_domain(each) for each in claimed_by(row)]
 
 
 def _find_foreign(state: State, stack: Stack) -> set[tuple[str, str]]:
@@ -162,16 +185,16 @@ def _find_foreign(state: State, stack: Stack) -> set[tuple[str, str]]:
     return {*(("dataVolumes", name) for name in others), *(("secrets", name) for name in secrets)}
 
 
-def _requested_access(row: Service, foreign: set[tuple[str, str]]) -> Values:
+def _requested_access(row: Service, objections: list[Objection], foreign: set[tuple[str, str]]) -> Values:
     """Return the privileges, domains and secrets of a service and its sidekicks, for review before it runs."""
     launches = launches_of(row.launch, row.sidekicks)
-    privileges = [f"{field} {value[:200]}" for each in launches for field, value in host_privileges(each)]
+    privileges = [each.summary for each in objections if not each.is_backup]
     used = [("dataVolumes", name) for each in launches for name in each.named_volumes]
     used += [("secrets", name) for each in launches for name in each.secret_names]
     privileges += (f"{field} {name}, which is not this stack's" for field, name in used if (field, name) in foreign)
     return {
         "privileges": list(dict.fromkeys(privileges)),
-        "domains": [format_domain(each) for each in row.domains],
+        "domains": _domains(row),
         "secrets": sorted({name for each in launches for name in each.secret_names}),
     }
 
@@ -181,7 +204,7 @@ def _has_container_affinity(row: Service) -> bool:
     return any(name.startswith("io.rancher.scheduler.affinity:container") for name in row.launch.labels)
 
 
-def _change(before: State, after: State, row: Service) -> tuple[str, list[Values]]:
+def _change(before: State, after: State, row: Service, objections: list[Objection]) -> tuple[str, list[Values]]:
     # Imported late, as the reader is in node.api.definitions.stack_files.
     from node.compose.diff import compare
     from node.compose.write import routing_keys
@@ -190,7 +213,9 @@ def _change(before: State, after: State, row: Service) -> tuple[str, list[Values
     if row.id not in before.services:
         image = row.launch.image if runs_containers(row) else None
         fields = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
-        fields |= {"domains": [format_domain(each) for each in row.domains], **routing_keys(new)}
+        fields |= {"domains": _domains(row), **routing_keys(new)}
+        fields |= {f"sidekicks.{each.name}.image": each.launch.image for each in row.sidekicks}
+        fields |= {"backup": [each.summary for each in objections if each.is_backup]}
         return "add", [_difference(name, None, value) for name, value in fields.items() if value]
     found = compare(to_compose_service(before, before.services[row.id]), replace(new, sets_scale=True))
     change = "upgrade" if any(each.effect == "upgrade" for each in found) else "update" if found else "none"
