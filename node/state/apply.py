@@ -176,9 +176,9 @@ def _apply_each(txn: Txn, command: AnyCommand) -> list[Result]:
 def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
-        protection = txn.influences.protection if command.is_restricted else None
+        protection = txn.influences.protection(txn.feature_level) if command.is_restricted else None
         if protection is None and command.confinement is not None:
-            protection = txn.influences.host_protection
+            protection = txn.influences.host_protection(txn.feature_level)
         done = HANDLERS[type(command)](txn, command)
         if (
             protection is not None

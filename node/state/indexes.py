@@ -10,7 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from node.model import AnyRow, Container, History, Service, Stack, State
-from node.state.protection import InfluenceGraph
+from node.state.protection import GRAPH_TYPES, InfluenceGraph
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
@@ -142,10 +142,10 @@ class Indexes:
             self._selecting = SelectorIndex(services)
         return self._selecting
 
-    def influences(self, services: Iterable[Service], containers: Iterable[Container]) -> InfluenceGraph:
+    def influences(self, rows: Iterable[AnyRow]) -> InfluenceGraph:
         """Return the graph of which resources can affect privileged containers; see node.state.protection."""
         if self._influences is None:
-            self._influences = InfluenceGraph((*services, *containers))
+            self._influences = InfluenceGraph(rows)
         return self._influences
 
     def domain_claims(self, services: Iterable[Service]) -> DomainClaims:
@@ -163,7 +163,7 @@ class Indexes:
     def note(self, old: Any, new: Any) -> None:
         """Update the indexes for a row that changed from `old` (None if created) to `new` (None if deleted)."""
         kind = type(old if new is None else new)
-        if self._influences is not None and (kind is Container or kind is Service):
+        if self._influences is not None and kind in GRAPH_TYPES:
             self._influences.replace(old, new)
         if kind is Container:
             if self._allocations is not None:
@@ -201,7 +201,7 @@ def indexes_of(state: State) -> Indexes:
     indexes.named(state.stacks.values(), state.services.values())
     indexes.service_ports(state.services.values())
     indexes.selecting(state.services.values())
-    indexes.influences(state.services.values(), state.containers.values())
+    indexes.influences(row for kind in GRAPH_TYPES for row in state.table(kind).values())
     indexes.domain_claims(state.services.values())
     indexes.told(state.histories.values())
     return indexes

@@ -17,17 +17,19 @@ import msgspec
 from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
+from node.model.secrets import CLUSTER_WIDE
 from node.state.rules.backups import BACKUP_LABEL, backup_labels, base_volume_name
 from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.rules.published import wanted_ports
+from node.state.traffic import endpoints
 from node.state.traffic.balancers import certificate_ids
-from node.state.traffic.domains import is_built_in_balancer
+from node.state.traffic.domains import HTTPS_PORT, backend_service_ids, is_built_in_balancer
 from node.state.traffic.selectors import label_keys, matches, selector_keys
 from node.state.units import launches_of
 
 Kind = Literal[
     "stack", "service", "container", "volume", "secret", "registry", "image", "label", "selector", "balancer",
-    "certificate", "port",
+    "certificate", "port", "endpoint",
 ]  # fmt: skip
 Asset = tuple[Kind, int, str]
 """A node of the graph: (kind, row id, "") for a row, or (kind, environment id, name) for a named resource."""
@@ -56,13 +58,20 @@ _CHECKED_TYPES = (
 _EDGE_FIELDS: Mapping[type, Any] = {
     Service: attrgetter(
         *("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
-        *("selector_link", "selector_container", "balancer"),
+        *("selector_link", "selector_container", "balancer", "domains", "vip", "succession"),
     ),
     Container: attrgetter("removed", "launch", "host_volume"),
+    m.Stack: attrgetter("removed", "name"),
+    m.LoginProvider: attrgetter("removed", "settings"),
+    m.CatalogSource: attrgetter("removed", "url"),
 }
 """The fields that can change the edges of a row."""
+GRAPH_TYPES: tuple[type[m.Row], ...] = tuple(_EDGE_FIELDS)
+"""The types of the rows from which an `InfluenceGraph` is built."""
 _HOST: Asset = ("service", 0, "")
-"""The root of the graph that has an edge to each privileged service and container."""
+"""The root of the graph that has an edge to each privileged service and container, and to `_SOURCES`."""
+_SOURCES: Asset = ("endpoint", CLUSTER_WIDE, "")
+"""Stands for the login providers and catalog sources, and has an edge to each of their endpoints."""
 _KEYS: Asset = ("balancer", 0, "")
 """The root of the graph that has an edge to each load balancer."""
 
@@ -138,6 +147,17 @@ def _ports(row: Service | Container) -> set[Asset]:
     return {("port", row.environment_id, str(each.public)) for each in specs if each.protocol == "tcp"}
 
 
+def _served(row: Service | Container | m.Stack) -> list[Asset]:
+    """Return the endpoints that lead to a row, for clients in its environment and for those anywhere."""
+    if isinstance(row, m.Stack):
+        names = {endpoints.stack_endpoint(row.name)}
+    elif isinstance(row, Container) and row.service_id is not None:
+        return []
+    else:
+        names = endpoints.served_endpoints(row, launches_in(row))
+    return [("endpoint", scope, name) for name in sorted(names) for scope in (row.environment_id, CLUSTER_WIDE)]
+
+
 def _selectors(row: Service) -> list[str]:
     rules = row.balancer.port_rules if row.balancer else ()
     return [row.selector_link, row.selector_container, *(rule.selector for rule in rules)]
@@ -160,7 +180,7 @@ def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     """Return pairs of which the second can influence the first."""
     owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row))
     is_copy = isinstance(row, Container) and row.service_id is not None  # Its service has the same labels.
-    edges = set() if is_copy else {(each, owner) for each in _labels(row)}
+    edges = set() if is_copy else {(each, owner) for each in (*_labels(row), *_served(row))}
     if not shared and not is_privileged and not edges:
         return edges  # A stand-alone container that nothing leads to.
     edges |= {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
@@ -180,16 +200,35 @@ def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     return {(_KEYS, balancer), *((balancer, each) for each in used)}
 
 
+def _all_edges(row: Any) -> set[tuple[Asset, Asset]]:
+    """Return the edges of a row of one of GRAPH_TYPES."""
+    if isinstance(row, m.Stack):
+        return {(each, ("stack", row.id, "")) for each in _served(row)}
+    if isinstance(row, m.LoginProvider | m.CatalogSource):
+        return {
+            (_HOST, _SOURCES),
+            *((_SOURCES, ("endpoint", CLUSTER_WIDE, each)) for each in endpoints.source_endpoints(row)),
+        }
+    edges = _edges(row) | _balancer_edges(row)
+    if isinstance(row, Service) and (domains := endpoints.requested_domains(row)):
+        # Requests for a domain pass whatever publishes the HTTPS port, usually the built-in balancer.
+        path: list[Asset] = [("endpoint", row.environment_id, f":{HTTPS_PORT}")]
+        path += (("service", each, "") for each in backend_service_ids(row))
+        edges |= {(domain, each) for domain in _served(row) if domain[2] in domains for each in path}
+    return edges
+
+
 def _touched(state: State, row: object) -> Iterator[Asset]:
     """Yield what the writer of a row can influence."""
     match row:
         case Service() | Container():
             if row.launch.is_balancer:
                 yield "balancer", _owner(row)[1], ""
-            yield from (_owner(row), *_shared(row), *_labels(row))
+            yield from (_owner(row), *_shared(row), *_labels(row), *_served(row))
             yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
         case m.Stack():
             yield "stack", row.id, ""
+            yield from _served(row)
         case m.Certificate():
             yield "certificate", row.id, ""
         case m.Secret():
@@ -245,7 +284,11 @@ class Protection(msgspec.Struct, frozen=True):
         if asset is None:
             return None
         reason = self.reasons[asset]
-        subject = _title(state, reason)
+        if reason == _SOURCES:
+            return asset[0], f"{_title(state, asset)} can influence the logins or templates of the cluster"
+        holder = state.containers[reason[1]] if reason[0] == "container" else state.services[reason[1]]
+        is_foreign = state.feature_level >= 5 and holder.environment_id != row.environment_id
+        subject = "a container of another environment" if is_foreign else _title(state, reason)
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
         power = "can read private keys" if reason[0] == "balancer" else "has privileges on its host"
@@ -347,18 +390,18 @@ def _title(state: State, asset: Asset) -> str:
 class InfluenceGraph:
     """A mutable index: which assets can influence which.  Its answers do not depend on the order of updates."""
 
-    def __init__(self, rows: Iterable[Service | Container] = ()) -> None:
+    def __init__(self, rows: Iterable[Any] = ()) -> None:
         self._edges: dict[Asset, dict[Asset, int]] = {}
         """Asset → what can influence it → how many rows say so."""
         self._waiting: dict[tuple[type, int], tuple[Any, Any]] = {}
         """Written rows: as the edges have them, and as they are."""
-        self._found: dict[tuple[Asset, ...], Protection] = {}
-        """The cached results of `_reachable_from`, by their roots."""
+        self._found: dict[tuple[int, tuple[Asset, ...]], Protection] = {}
+        """The cached results of `_reachable_from`, by feature level and roots."""
         for row in rows:
             self.replace(None, row)
         self._catch_up()
 
-    def replace(self, old: Service | Container | None, new: Service | Container | None) -> None:
+    def replace(self, old: Any, new: Any) -> None:
         """Record that a row changed from `old` (None if created) to `new` (None if deleted).
 
         The graph is updated only when `protection` is next read, since most writes are undone or overwritten by then,
@@ -377,7 +420,7 @@ class InfluenceGraph:
             if old is None or new is None or _EDGE_FIELDS[kind](old) != _EDGE_FIELDS[kind](new):
                 for row, change in ((new, 1), (old, -1)):
                     if row is not None and row.removed is None:
-                        for source, target in _edges(row) | _balancer_edges(row):
+                        for source, target in _all_edges(row):
                             self._count(source, target, change)
 
     def _count(self, source: Asset, target: Asset, change: int) -> None:
@@ -388,32 +431,41 @@ class InfluenceGraph:
         elif not targets:
             del self._edges[source]
         is_other = not (known and known + change)
-        if is_other and any(source in roots or source in found.reasons for roots, found in self._found.items()):
+        if is_other and any(source in roots or source in found.reasons for (_, roots), found in self._found.items()):
             self._found = {}
 
-    @property
-    def protection(self) -> Protection:
-        """The assets that can influence anything privileged, or get at the keys of a load balancer."""
-        return self._reachable_from(_HOST, _KEYS)
+    def protection(self, feature_level: int) -> Protection:
+        """Return the assets that can influence anything privileged, or get at the keys of a load balancer."""
+        return self._reachable_from(feature_level, _HOST, _KEYS)
 
-    @property
-    def host_protection(self) -> Protection:
-        """The assets that can influence anything with privileges on a host."""
-        return self._reachable_from(_HOST)
+    def host_protection(self, feature_level: int) -> Protection:
+        """Return the assets that can influence anything with privileges on a host, or logins and templates."""
+        return self._reachable_from(feature_level, _HOST)
 
-    def _reachable_from(self, *roots: Asset) -> Protection:
+    def _reachable_from(self, level: int, *roots: Asset) -> Protection:
         """Return the assets to which paths lead from `roots`; computed in time proportional to their number."""
         self._catch_up()
-        if roots not in self._found:
-            reasons = {each: each for each in sorted(each for root in roots for each in self._edges.get(root, ()))}
+        if (level, roots) not in self._found:
+            first = sorted(each for root in roots for each in self._influencers(root, level, roots))
+            reasons = {each: each for each in first}
             for reason in list(reasons):
                 waiting = [reason]
                 while waiting:
-                    found = [each for each in self._edges.get(waiting.pop(), ()) if each not in reasons]
+                    found = [each for each in self._influencers(waiting.pop(), level, roots) if each not in reasons]
                     reasons |= dict.fromkeys(found, reason)
                     waiting += found
-            self._found[roots] = Protection(reasons)
-        return self._found[roots]
+            self._found[level, roots] = Protection(reasons)
+        return self._found[level, roots]
+
+    def _influencers(self, asset: Asset, level: int, roots: tuple[Asset, ...]) -> Iterable[Asset]:
+        kind, environment_id, address = asset
+        if level < 5 or kind != "registry":
+            return (each for each in self._edges.get(asset, ()) if level >= 5 or each != _SOURCES)
+        # Any member can create a load balancer, so its image must not make rows of other environments read-only.
+        serves_hosts = _KEYS not in roots or asset in self.host_protection(level).reasons
+        is_local = not serves_hosts or address.partition(":")[0] in ("localhost", "127.0.0.1")
+        scope = environment_id if is_local else CLUSTER_WIDE
+        return (("endpoint", scope, each) for each in endpoints.endpoints_at(address))
 
 
 class ProtectionCache:
@@ -421,21 +473,20 @@ class ProtectionCache:
 
     def __init__(self) -> None:
         self._influences = InfluenceGraph()
-        self._services: Mapping[int, Service] = {}
-        self._containers: Mapping[int, Container] = {}
+        self._tables: dict[type, Mapping[int, Any]] = {}
 
     def protection_in(self, state: State) -> Protection:
         """Return the assets that are read-only for restricted members in `state`."""
-        return self._graph_of(state).protection
+        return self._graph_of(state).protection(state.feature_level)
 
     def host_protection_in(self, state: State) -> Protection:
         """Return the assets that are read-only for confined requesters in `state`."""
-        return self._graph_of(state).host_protection
+        return self._graph_of(state).host_protection(state.feature_level)
 
     def _graph_of(self, state: State) -> InfluenceGraph:
-        self._follow(self._services, state.services)
-        self._follow(self._containers, state.containers)
-        self._services, self._containers = state.services, state.containers
+        for kind in GRAPH_TYPES:
+            self._follow(self._tables.get(kind, {}), state.table(kind))
+            self._tables[kind] = state.table(kind)
         return self._influences
 
     def _follow(self, old: Mapping[int, Any], new: Mapping[int, Any]) -> None:

@@ -37,7 +37,7 @@ from node.model import (
     Table,
 )
 from node.state.indexes import Indexes, NameIndex
-from node.state.protection import InfluenceGraph
+from node.state.protection import GRAPH_TYPES, InfluenceGraph
 from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
@@ -219,7 +219,7 @@ class Txn:
 
         node.state.protection uses it to prevent privilege escalation by restricted users.
         """
-        return self._indexes.influences(self.table(Service).values(), self.table(Container).values())
+        return self._indexes.influences(row for kind in GRAPH_TYPES for row in self.table(kind).values())
 
     @property
     def domain_claims(self) -> DomainClaims:

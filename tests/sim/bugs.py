@@ -247,14 +247,14 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "what a restricted member writes is not judged",
         "node.state.apply",
-        "txn.influences.protection if command.is_restricted else None",
+        "txn.influences.protection(txn.feature_level) if command.is_restricted else None",
         "None",
         ONLY_STATE,
     ),
     Bug(
         "what a confined member writes is not judged",
         "node.state.apply",
-        "protection = txn.influences.host_protection",
+        "protection = txn.influences.host_protection(txn.feature_level)",
         "pass",
         ONLY_STATE,
     ),

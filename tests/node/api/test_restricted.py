@@ -12,7 +12,7 @@ from node import commands as c
 from node.api.definitions import DEFINITIONS
 from node.model import RefusedError, State
 from node.plan.host.spec import render_spec
-from node.state.protection import InfluenceGraph, ProtectionCache
+from node.state.protection import ProtectionCache
 from node.state.rules.privileges import host_privileges
 from tests.fakes.states import launch
 from tests.node.api.client import Answer, make_service
@@ -318,8 +318,7 @@ async def test_no_requests_of_a_restricted_member_change_what_a_privileged_conta
             if (state := replica.state) is not before:
                 changes += 1
                 assert guarded(state) == wanted, (method, url, body)
-                fresh = InfluenceGraph((*state.containers.values(), *state.services.values()))
-                assert watch.protection_in(state) == fresh.protection
+                assert watch.protection_in(state) == ProtectionCache().protection_in(state)
     assert changes > 50
 
 

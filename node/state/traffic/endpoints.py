@@ -1,0 +1,86 @@
+"""Matches the addresses of registries, login providers and catalog sources with the rows that may serve them.  Pure.
+
+Replicas cannot resolve names, so both sides are reduced to *endpoints*, which are compared as text: a host name or
+address, `:PORT` for a published port, or `*.STACK.rancher.internal` for all DNS names of a stack.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from dns.zone import DEFAULT_DOMAIN, MAX_NAME_CHARS
+from node.model import CatalogSource, Container, LaunchConfig, LoginProvider, Service
+from node.state.rules.published import wanted_ports
+from node.state.traffic.listeners import parse_link_rule
+from node.state.traffic.traefik import read_labels
+
+# Not urlsplit, whose results differ between releases of Python.
+_AUTHORITY = re.compile(r"(?:[a-z]++://)?(?:[^/@]*+@)?(\[[^\]]*+\]|[^:/]*+)(?::0*+([0-9]++))?")
+
+
+class _ProviderAddress(msgspec.Struct):
+    """The settings that locate a login provider: `issuer` for OIDC, `hostname` for GitHub, the others for LDAP."""
+
+    issuer: str = ""
+    hostname: str = ""
+    scheme: str = ""
+    server: str = ""
+    port: int = 0
+    tls: bool = False
+
+
+def source_endpoints(row: LoginProvider | CatalogSource) -> set[str]:
+    """Return the endpoints from which the cluster may get logins or templates."""
+    if isinstance(row, CatalogSource):
+        return set(endpoints_at(row.url))
+    try:
+        found = msgspec.json.decode(row.settings, type=_ProviderAddress)
+    except (msgspec.DecodeError, RecursionError):
+        return set()
+    port = str(found.port or (636 if found.tls else 389)) if found.server else ""
+    addresses = (found.issuer, found.scheme + found.hostname, *found.server.replace(",", " ").split())
+    return {endpoint for each in addresses for endpoint in endpoints_at(each.strip(), port)}
+
+
+def endpoints_at(address: str, default_port: str = "") -> Iterator[str]:
+    """Yield the endpoints that a URL or `HOST[:PORT]` may lead to.
+
+    A domain without a port, such as quay.io, leads to no port and no stack: nearly all of those are outside.
+    """
+    found = _AUTHORITY.match(address.lower())
+    if found is None or not 0 < len(host := found[1].rstrip(".")) <= MAX_NAME_CHARS:
+        return
+    port, labels = found[2] or default_port, host.split(".")
+    yield host
+    for cut in range(1, len(labels)):  # The wildcards of load balancers.
+        yield from (".".join(("*", *labels[cut:])), ".".join((*labels[:cut], "*")))
+    is_plain = address.startswith("http://")
+    if port or len(labels) == 1 or labels[-1].isdigit():
+        yield from (f":{port}",) if port else (":80", ":443")
+    if (port or is_plain) and len(labels) == 2:
+        yield stack_endpoint(labels[-1])
+
+
+def stack_endpoint(name: str) -> str:
+    """Return the endpoint for the names of all services, sidekicks and aliases in the stack `name`."""
+    return f"*.{name.lower()}.{DEFAULT_DOMAIN}"
+
+
+def requested_domains(row: Service | Container) -> set[str]:
+    """Return the domains that a row has or waits for."""
+    return {
+        each.name for each in (*read_labels(row.launch).domains, *(row.domains if isinstance(row, Service) else ()))
+    }
+
+
+def served_endpoints(row: Service | Container, launches: Iterable[LaunchConfig]) -> set[str]:
+    """Return the endpoints at which a row with the launch configs `launches` can be reached."""
+    ports = (each for launch in launches for each in wanted_ports(launch))
+    found = requested_domains(row) | {f":{each.public}" for each in ports if each.protocol == "tcp"}
+    if isinstance(row, Service):
+        found.add(row.vip)
+        if row.balancer is not None:
+            found.update(rule.hostname for rule in row.balancer.port_rules)
+            found.update(parse_link_rule(text).hostname for link in row.links for text in link.ports)
+    return found - {""}
