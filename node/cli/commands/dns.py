@@ -168,7 +168,9 @@ class _ContainerResolver:
         if not is_ours:
             return f"another program on {self._host}, not Corral: see `node doctor` there"
         if message.header.aa:
-            return f"Corral's names, on {self._host}"
+            name = str(message.q.qname).lower().rstrip(".")
+            hides = "." in name and not Zone().is_ours(name) and not name.endswith(".arpa")
+            return f"Corral's names, on {self._host}" + (f"; hides any {name} outside" if hides else "")
         return f"{', '.join(forwards_to) or 'no resolver'}, asked by {self._host}"
 
 

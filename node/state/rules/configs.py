@@ -30,6 +30,14 @@ MAX_PORTS = 256
 HOST_GATEWAY = "host-gateway"
 """The placeholder address in `extraHosts` that Docker replaces with an address of the container's host."""
 RESERVED_CONTAINER_NAMES = frozenset({"rancher-metadata"})
+RESERVED_STACK_NAMES = frozenset({
+    "arpa", "biz", "com", "edu", "gov", "io", "localhost", "mil", "net", "org",
+    "au", "br", "ch", "cn", "co", "de", "eu", "fr", "in", "jp", "kr", "me", "nl", "pl", "rs", "ru", "sh", "uk", "us",
+})  # fmt: skip
+"""Common top-level domains that are no usual names of stacks, unlike `shop`, `app`, `dev` or `ci`.
+
+Every DNS name with a dot that other stacks or hosts can see ends with the name of a stack.
+"""
 UNSUPPORTED_LABELS = {
     "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
 }

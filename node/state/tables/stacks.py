@@ -22,7 +22,7 @@ from node.commands import (
 )
 from node.model import BalancerConfig, Done, PortRule, RefusedError, Service, ServiceConfig, Stack, WantedLink
 from node.state.handlers import handles
-from node.state.rules.configs import MAX_LABEL, check_name
+from node.state.rules.configs import MAX_LABEL, RESERVED_STACK_NAMES, check_name
 from node.state.rules.kept_data import check_rename
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
@@ -42,6 +42,9 @@ def live_stack(txn: Txn, stack_id: int) -> Stack:
 def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 0) -> None:
     check_name(name, "stack")
     holder = txn.named.stacks.get((environment_id, name.lower()))
+    if holder is None and txn.feature_level >= 5 and name.lower() in RESERVED_STACK_NAMES:
+        detail = f"the services of a stack {name} would hide domains such as example.{name.lower()} in DNS"
+        raise RefusedError("InvalidOption", f"{detail}: choose another name, such as {name}-1", "name")
     if holder is not None and holder != besides:
         other = txn.table(Stack)[holder]
         still = ", which is being removed: wait for that" if other.state == "removing" else ""

@@ -99,3 +99,8 @@ def test_remedy_fits_the_state_of_a_container_that_does_not_run(state: str, reme
     with pytest.raises(CliError) as caught:
         require_action(candidates_of([{"id": "1i1", "name": "box", "state": state}])[0], "lookup", "box cannot ask")
     assert remedy in str(caught.value.try_)
+
+
+@pytest.mark.parametrize(("name", "hides"), [("db.shop", True), ("web", False), ("10.42.1.10", False)])
+def test_short_name_with_a_dot_is_said_to_hide_the_outside_one(typed: Typed, box: str, name: str, hides: bool) -> None:
+    assert ("hides" in typed("dns", "lookup", name, "--from", box).out) == hides

@@ -57,3 +57,11 @@ def test_alias_gives_way_to_services_and_links_and_returns_after_them() -> None:
     for command in (SetServiceLinks(id=1), RemoveService(id=2), UpdateService(id=3, name="sql")):
         state = settled(done(state, command))
     assert asker.finds(state, "db") == asker.finds(state, "db.other") == asker.finds(state, "my_db.a.web") == {1}
+
+
+def test_alias_that_is_a_public_domain_holds_only_in_its_stack() -> None:
+    state = settled(shop(scale=1, launch=launch(net_alias=("example.com",))))
+    zone = Zone(names=render_names(state, 5, frozenset(), 1).names)
+    assert find_name(zone, "example.com", ("shop.rancher.internal",))
+    assert not find_name(zone, "example.com", ("other.rancher.internal",))
+    assert not find_name(zone, "example.com", ())

@@ -1,0 +1,32 @@
+"""A stack cannot take over a common top-level domain in the cluster's DNS."""
+
+import pytest
+from msgspec.structs import replace
+
+from node.commands import CreateStack, UpdateStack
+from node.model import Refused
+from node.state.apply import apply
+from tests.fakes.states import done, found
+
+
+def create(name: str) -> CreateStack:
+    return CreateStack(uuid=name, environment_id=5, name=name)
+
+
+@pytest.mark.parametrize("name", ["com", "ORG", "io", "cn", "arpa"])
+def test_stack_gets_no_name_of_a_common_top_level_domain(name: str) -> None:
+    state = done(found(), create("shop"))
+    for command in (create(name), UpdateStack(id=1, name=name)):
+        result = apply(state, command, at=state.last_at).result
+        assert isinstance(result, Refused)
+        assert f"example.{name.lower()}" in result.message
+
+
+@pytest.mark.parametrize("name", ["shop", "app", "dev", "ci", "qa", "lb", "db"])
+def test_usual_names_stay_free(name: str) -> None:
+    done(found(), create(name))
+
+
+def test_stack_from_level_4_can_still_be_changed() -> None:
+    state = replace(done(found(feature_level=4), create("com")), feature_level=5)
+    done(state, UpdateStack(id=1, name="com", description="old"))
