@@ -311,3 +311,21 @@ def test_first_login_of_a_new_cluster_is_made_with_the_key_that_its_start_printe
         assert cluster.secret_key not in page.content()
         expect(other.get_by_role("form", name="Log in")).to_be_visible()
     assert not faults
+
+
+def test_administrator_allows_host_privileges_and_makes_a_key_with_limits(page: Page, admin: Admin) -> None:
+    project = admin.ask("POST", "/v1/projects", {"name": "limits"})["id"]
+    admin.ask("POST", f"/v1/projects/{project}/environments", {"name": "blog"})
+    admin.open(page, f"/settings/env/{project}")
+    expect(page.get_by_label("Allow host privileges")).not_to_be_checked()
+    page.get_by_label("Allow host privileges").check()
+    page.get_by_role("button", name="Save", exact=True).click()
+    eventually(lambda: admin.ask("GET", f"/v1/projects/{project}")["allowHostPrivileges"] or None, "it is saved")
+
+    admin.open(page, f"/env/{project}/api")
+    page.get_by_role("button", name="Add key").click()
+    page.get_by_label("Name", exact=True).fill("deploy")
+    for label, choice in {"Role": "restricted", "May change": "blog", "Expires": "in 90 days"}.items():
+        page.get_by_label(label).select_option(label=choice)
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_text("restricted, blog, until 20")).to_be_attached()
