@@ -6,7 +6,6 @@ requested from the API (docs/api.md, "Logs, exec, stats and Docker").
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from urllib.parse import urlsplit
 
 import msgspec
 
@@ -63,5 +62,5 @@ def check_origin(request: Request, urls: Urls) -> None:
     Browsers send our cookies and saved passwords even with handshakes that pages of other sites start.
     """
     origin = request.header("origin")
-    if origin is not None and urlsplit(origin).netloc.lower() != urlsplit(urls.base).netloc.lower():
+    if origin is not None and origin.partition("://")[2].lower() != urls.base.partition("://")[2].lower().split("/")[0]:
         raise ApiError("Forbidden", "a page of another site may not open a websocket here")

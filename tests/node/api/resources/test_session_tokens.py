@@ -189,7 +189,7 @@ async def test_session_counts_more_than_a_key_that_the_browser_repeats(is_delete
     assert is_deleted or [row["id"] for row in tool.data] == ["1a5"]
 
 
-@pytest.mark.parametrize("origin", ["http://evil.example", "http://h1:10086", "null"])
+@pytest.mark.parametrize("origin", ["http://evil.example", "http://h1:10086", "null", "http://["])
 async def test_other_pages_change_nothing_with_the_session_and_log_nobody_in(origin: str) -> None:
     """A container's page at another port of the host is of another origin, but gets the same cookies."""
     replica, _ = await enabled()
@@ -209,7 +209,7 @@ async def test_other_pages_change_nothing_with_the_session_and_log_nobody_in(ori
     assert (await page.ask("GET", "/v1/projects")).status == 200
 
 
-@pytest.mark.parametrize("origin", ["http://evil.example", "http://h1:10086", "null"])
+@pytest.mark.parametrize("origin", ["http://evil.example", "http://h1:10086", "null", "http://["])
 async def test_other_pages_open_no_websocket_with_the_session(origin: str) -> None:
     replica, _ = await enabled()
     page = Page(replica)
