@@ -184,7 +184,8 @@ class Throttle:
     def retract(self, attempt: LoginAttempt, now: float) -> None:
         """Cancel an attempt whose password was not verified; the client may try again at once."""
         if self.knows(attempt):
-            self._remember(attempt, _Failures())
+            count = max(0, self._failures_of_known(attempt).count - 1)
+            self._remember(attempt, _Failures(count, now - BY_LOGIN.longest))
         else:
             self._queue(attempt.login).turns[address_key(attempt.address)] = now
 
@@ -192,9 +193,12 @@ class Throttle:
         turns = sum(len(queue.turns) for queue in self._queues.values())
         return len(self._addresses) + len(self._queues) + turns + sum(map(len, self._clients.values()))
 
-    def _start_known(self, attempt: LoginAttempt, now: float) -> float:
+    def _failures_of_known(self, attempt: LoginAttempt) -> _Failures:
         clients = self._clients.get(attempt.account_id or 0, OrderedDict[str, _Failures]())
-        failures = clients.get(_client(attempt), _Failures())
+        return clients.get(_client(attempt), _Failures())
+
+    def _start_known(self, attempt: LoginAttempt, now: float) -> float:
+        failures = self._failures_of_known(attempt)
         wait = failures.wait(BY_LOGIN, now)
         if wait == 0:
             self._remember(attempt, failures.more(now))

@@ -193,3 +193,12 @@ def test_account_is_known_at_the_clients_that_it_used_last() -> None:
     for number in range(MAX_CLIENTS + 1):
         throttle.succeed(alice(f"192.0.2.{number}"))
     assert [throttle.knows(alice(f"192.0.2.{number}")) for number in (0, 1, MAX_CLIENTS)] == [False, True, True]
+
+
+def test_retracted_attempt_leaves_the_earlier_failures_of_a_known_client() -> None:
+    throttle, attempt = Throttle(KEY), alice(device="laptop")
+    fail(throttle, BY_LOGIN.free, attempt)
+    for now in (10.0, 20.0):
+        assert throttle.start(attempt, now) == 0.0
+        throttle.retract(attempt, now)
+    assert [throttle.start(attempt, 20.0) for _ in range(2)] == [0.0, BY_LOGIN.pause(BY_LOGIN.free + 1)]
