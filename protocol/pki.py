@@ -102,8 +102,11 @@ def csr_public_key(csr_der: bytes) -> ec.EllipticCurvePublicKey:
         raise DecodeError(f"expected a certificate request of at most {MAX_CSR_BYTES} bytes, got {len(csr_der)}")
     try:
         request = x509.load_der_x509_csr(csr_der)
-        key = request.public_key()
-        is_signed = request.is_signature_valid
+        # Merely loading a key of another type, such as Diffie-Hellman, can take minutes.
+        algorithm = request.public_key_algorithm_oid  # type: ignore[attr-defined]  # The stubs lack it.
+        is_elliptic = algorithm == x509.PublicKeyAlgorithmOID.EC_PUBLIC_KEY
+        key = request.public_key() if is_elliptic else None
+        is_signed = is_elliptic and request.is_signature_valid
     except _PARSE_ERRORS as error:
         raise DecodeError(f"expected a DER certificate request, got something else: {error}") from error
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):

@@ -15,6 +15,7 @@ from hypothesis import given, settings, strategies as st
 from protocol import pki
 from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import NodeId, new_node_id
+from tests.fakes.costly_keys import DH, NULL, RSA, ones, public_key, sequence, tagged
 
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
 NODE = NodeId("0123456789abcdef0123456789abcdef")
@@ -245,3 +246,9 @@ def test_certificate_of_an_api_is_for_names_and_addresses_and_makes_nobody_a_nod
     only = pki.issue_api(pki.new_csr(NODE, KEY), node_id=NODE, names=(), ca=CA, ca_key=CA_KEY, now=NOW)
     with pytest.raises(AuthenticityError):
         pki.node_id_of(pki.certificate_to_der(only))
+
+
+def test_request_with_a_costly_key_is_refused_before_the_key_is_loaded() -> None:
+    content = sequence(ones(0), sequence(), public_key(DH, 1279), tagged(0xA0))
+    with pytest.raises(DecodeError, match="P-256"):
+        pki.csr_public_key(sequence(content, sequence(tagged(6, RSA), NULL), tagged(3, b"\0a")))

@@ -3,9 +3,14 @@
 `cert`, `key` and `chain` (the intermediate certificates) are PEM texts. Input that cannot work raises BadCertificate;
 input that may be intended, such as an expired certificate, only gets a warning. Pure; the time is an argument.
 protocol.pki has the cluster's own certificates.
+
+The type of a key is checked before the key is loaded: merely loading a DSA or Diffie-Hellman key can take minutes.
 """
 
+import re
+from base64 import b64decode
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 from functools import lru_cache
 from itertools import pairwise
@@ -14,18 +19,34 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.asn1 import encode_der
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
-from cryptography.x509.oid import ExtensionOID, NameOID, PublicKeyAlgorithmOID, SignatureAlgorithmOID as Signed
+from cryptography.x509.oid import (
+    ExtensionOID,
+    NameOID,
+    PublicKeyAlgorithmOID as KeyType,
+    SignatureAlgorithmOID as Signed,
+)
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 MAX_CHAIN = 10
 """Maximum number of certificates in one PEM text."""
+MAX_RSA_BITS, MAX_EXPONENT_BITS = 8192, 32
+"""Limits for RSA keys, within which checking a signature takes less than a millisecond."""
+MAX_SERIAL_BITS = 512
+"""Maximum size of a serial number. RFC 5280 allows 160 bits, which some authorities exceed."""
 EXPIRES_SOON = 14 * 86_400
 """Seconds of remaining validity below which a certificate gets a warning."""
 
+_KEY_TYPES = (KeyType.RSAES_PKCS1_v1_5, KeyType.RSASSA_PSS, KeyType.EC_PUBLIC_KEY, KeyType.ED25519, KeyType.ED448)
+_KEY_RULE = f"expected a key for RSA, ECDSA or EdDSA, of at most {MAX_RSA_BITS} bits: have a new certificate issued"
+_PRIVATE_PEM = re.compile(r"-----BEGIN (\w+ |)PRIVATE KEY-----([A-Za-z0-9+/=\s]++)-----END \1PRIVATE KEY-----")
+_DER_SEQUENCE = rb"\x30(?:[\x00-\x7f]|\x81.|\x82..)"
+_PKCS8_HEADER = re.compile(_DER_SEQUENCE + rb"\x02\x01." + _DER_SEQUENCE, re.DOTALL)
+"""Matches the bytes before the algorithm's identifier in a private key (RFC 5958, section 2)."""
 _ALGORITHMS = {
     Signed.RSA_WITH_MD5: "MD5withRSA",
     Signed.RSA_WITH_SHA1: "SHA1withRSA",
@@ -43,6 +64,7 @@ _ALGORITHMS = {
 _UNREADABLE = (
     ValueError,
     TypeError,
+    KeyError,
     UnsupportedAlgorithm,
     x509.InvalidVersion,
     x509.UnsupportedGeneralNameType,
@@ -141,7 +163,7 @@ def describe(cert: str) -> CertificateDetails:
         ends=leaf.not_valid_after_utc,
         algorithm=_ALGORITHMS.get(leaf.signature_algorithm_oid, leaf.signature_algorithm_oid.dotted_string),
         serial=leaf.serial_number,
-        key_bits=_key_bits(leaf),
+        key_bits=getattr(leaf.public_key(), "key_size", None),
         fingerprint=digest.hex(":").upper(),
         version=leaf.version.value + 1,
     )
@@ -161,7 +183,30 @@ def _read(text: str, field: str) -> Sequence[x509.Certificate]:
         )
     if len(found) > MAX_CHAIN:
         raise BadCertificate(field, f"{field} has {len(found)} certificates, and {MAX_CHAIN} are the most")
+    for each in found:
+        if flaw := _find_flaw(each):
+            raise BadCertificate(field, flaw)
     return found
+
+
+def _find_flaw(certificate: x509.Certificate) -> str | None:
+    """Return why a certificate is too costly to verify, or cannot be described; the library parses its parts lazily."""
+    try:
+        key = certificate.public_key() if certificate.public_key_algorithm_oid in _KEY_TYPES else None
+        name, *_ = (
+            _subject(certificate),
+            certificate.issuer,
+            certificate.not_valid_before_utc,
+            certificate.not_valid_after_utc,
+        )
+    except _UNREADABLE:
+        return "the key, a name or a date in a certificate cannot be read: have it issued again"
+    if key is None or (isinstance(key, rsa.RSAPublicKey) and key.key_size > MAX_RSA_BITS):
+        return f"{name}: {_KEY_RULE}"
+    exponent = key.public_numbers().e if isinstance(key, rsa.RSAPublicKey) else 0
+    if exponent.bit_length() > MAX_EXPONENT_BITS or certificate.serial_number.bit_length() > MAX_SERIAL_BITS:
+        return f"the serial number or the RSA exponent of {name} is too large: have it issued again"
+    return None
 
 
 @lru_cache(maxsize=256)
@@ -176,36 +221,32 @@ def _read_key(text: str) -> bytes:
             "key",
             "this key has a passphrase that no host knows: take it off with `openssl pkey -in KEY -out NEW`",
         )
-    try:
-        # Skip the check of the primes, which can block the event loop for seconds; this key signs nothing here.
-        key = serialization.load_pem_private_key(text.encode(), None, unsafe_skip_rsa_key_validation=True)
-        return _der(key.public_key())
-    except _UNREADABLE:
-        raise BadCertificate(
-            "key", "expected the private key in PEM, from -----BEGIN PRIVATE KEY----- to the line that ends it"
-        ) from None
+    if block := _PRIVATE_PEM.search(text):
+        if not _has_supported_type(block[1], block[2]):
+            raise BadCertificate("key", _KEY_RULE)
+        with suppress(*_UNREADABLE):
+            # Skip the check of the primes, which can block the event loop for seconds; this key signs nothing here.
+            key = serialization.load_pem_private_key(block[0].encode(), None, unsafe_skip_rsa_key_validation=True)
+            return _der(key.public_key())
+    raise BadCertificate(
+        "key", "expected the private key in PEM, from -----BEGIN PRIVATE KEY----- to the line that ends it"
+    )
+
+
+def _has_supported_type(label_prefix: str, content: str) -> bool:
+    """Whether the PEM block of a private key declares one of _KEY_TYPES, in its label or else in its content."""
+    with suppress(ValueError):
+        if not label_prefix and (header := _PKCS8_HEADER.match(der := b64decode(content))):
+            return der.startswith(tuple(map(encode_der, _KEY_TYPES)), header.end())
+    return label_prefix in ("RSA ", "EC ")
 
 
 def _public_of(certificate: x509.Certificate) -> bytes:
-    try:
-        return _der(certificate.public_key())
-    except _UNREADABLE:
-        raise BadCertificate("cert", "the certificate is for a kind of key that is not known here") from None
+    return _der(certificate.public_key())
 
 
 def _der(key: "PublicKeyTypes") -> bytes:
-    # Duck typing, because cryptography warns on each use of its DSA key class.
-    if not hasattr(key, "verify"):
-        raise ValueError("a key that cannot sign")
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
-
-
-def _key_bits(certificate: x509.Certificate) -> int | None:
-    try:
-        key = certificate.public_key()
-    except _UNREADABLE:
-        return None
-    return getattr(key, "key_size", None)
 
 
 def _names(certificate: x509.Certificate) -> tuple[str, ...]:
@@ -245,8 +286,6 @@ def _has_old_signature_of(certificate: x509.Certificate, issuer: x509.Certificat
                 key.verify(signature, signed, padding.PKCS1v15(), digest)
             case ec.EllipticCurvePublicKey():
                 key.verify(signature, signed, ec.ECDSA(digest))
-            case _ if issuer.public_key_algorithm_oid == PublicKeyAlgorithmOID.DSA:
-                key.verify(signature, signed, digest)
             case _:
                 return False
     except (InvalidSignature, *_UNREADABLE):

@@ -5,10 +5,11 @@ import ssl
 import time
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 
 from node.capabilities.domains.certificates import (
     BadCertificate,
@@ -18,6 +19,7 @@ from node.capabilities.domains.certificates import (
     has_same_key,
     warnings_of,
 )
+from tests.fakes import costly_keys as costly
 from tests.fakes.sealed import NOW, certificate
 
 WWW = certificate("www.example", "Middle CA", names=("example",))
@@ -114,3 +116,44 @@ def test_large_key_is_read_without_holding_up_the_node() -> None:
     with pytest.raises(BadCertificate, match="another certificate"):
         check_pair(WWW.cert, text, None)
     assert time.process_time() - started < 0.02
+
+
+@pytest.mark.parametrize(
+    "key",
+    [costly.private_key(costly.DSA, 4096), costly.private_key(costly.DH, 16000), costly.pem("DSA PRIVATE KEY", b"0")],
+    ids=["DSA", "DH", "traditional DSA"],
+)
+def test_private_key_of_a_costly_type_is_refused_unread(key: str) -> None:
+    for text in (key, key + WWW.key):
+        with pytest.raises(BadCertificate, match="RSA, ECDSA or EdDSA"):
+            check_pair(WWW.cert, text, None)
+
+
+def test_usual_private_keys_are_read_in_both_formats() -> None:
+    classic: list[Any] = [rsa.generate_private_key(65537, 1024), ec.generate_private_key(ec.SECP521R1())]
+    edwards = [ed25519.Ed25519PrivateKey.generate(), ed448.Ed448PrivateKey.generate()]
+    formats, encodings = serialization.PrivateFormat, serialization.Encoding
+    for form, keys in ((formats.PKCS8, classic + edwards), (formats.TraditionalOpenSSL, classic)):
+        for key in keys:
+            public = key.public_key().public_bytes(encodings.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+            text = key.private_bytes(encodings.PEM, form, serialization.NoEncryption()).decode()
+            check_pair(costly.certificate_for(public), f"Bag Attributes\n{ROOT.cert}{text}".replace("\n", "\r\n"), None)
+
+
+UNBOUNDED = {
+    "DSA": costly.certificate_for(costly.public_key(costly.DSA, 4096)),
+    "DH": costly.certificate_for(costly.public_key(costly.DH, 1279)),
+    "modulus": costly.certificate_for(costly.public_key(costly.RSA, 8193)),
+    "exponent": costly.certificate_for(costly.public_key(costly.RSA, 3072, 33)),
+    "serial": costly.certificate_for(costly.public_key(costly.RSA, 2048), 20_000),
+    "subject": costly.pem("CERTIFICATE", ssl.PEM_cert_to_DER_cert(WWW.cert).replace(b"www.", b"\xff" * 4)),
+    "issuer": costly.pem("CERTIFICATE", ssl.PEM_cert_to_DER_cert(WWW.cert).replace(b"Middle", b"\xff" * 6)),
+}
+
+
+@pytest.mark.parametrize("flaw", UNBOUNDED)
+def test_costly_or_undescribable_certificate_is_refused_wherever_it_stands(flaw: str) -> None:
+    with pytest.raises(BadCertificate):
+        describe(UNBOUNDED[flaw])
+    with pytest.raises(BadCertificate):
+        check_pair(WWW.cert, WWW.key, CHAIN + UNBOUNDED[flaw])
