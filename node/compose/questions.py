@@ -6,6 +6,7 @@ Variables in it are not expanded. Errors never quote an answer, which may be a p
 """
 
 import re
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
@@ -196,16 +197,21 @@ def _find_expected(question: Question, answer: str) -> str | None:
             return f"at least {least}{unit}"
         if most is not None and amount > most:
             return f"at most {most}{unit}"
-    if question.valid_chars and not re.fullmatch(f"{_one_of(question.valid_chars)}*", answer):
+    if question.valid_chars and _without(question.valid_chars, answer):
         return f"only the characters {question.valid_chars[:100]}"
-    if question.invalid_chars and re.search(_one_of(question.invalid_chars), answer):
+    if question.invalid_chars and _without(question.invalid_chars, answer) != set(answer):
         return f"none of the characters {question.invalid_chars[:100]}"
     return None
 
 
-def _one_of(characters: str) -> str:
-    """Return a regex character class for untrusted text, in which everything but ranges is escaped."""
-    pieces = re.findall(r"(.)(?:-(.))?", characters[:200], re.DOTALL)
-    return "[{}]".format(
-        "".join(("-" if a < b else r"\-").join(map(re.escape, filter(None, (a, b)))) for a, b in pieces)
-    )
+def _without(characters: str, answer: str) -> set[str]:
+    """Return the characters of `answer` that are not in a class such as `a-z_`.
+
+    The class is untrusted, and compiling it as a regex takes time in proportion to the width of its ranges.
+    """
+    left = sorted(set(answer))
+    for first, last in re.findall(r"(.)(?:-(.))?", characters[:200], re.DOTALL):
+        literals = f"{first}-{last}" if last else first
+        for low, high in [(first, last)] if first < last else zip(literals, literals, strict=True):
+            del left[bisect_left(left, low) : bisect_right(left, high)]
+    return set(left)
