@@ -214,7 +214,11 @@ class Api:
         path = parse_path(request.path)
         method = method_of(request, params)
         browser.check_csrf(request, method, urls)
-        audited = AuditedRequest(request, method, path, params)
+        # A request that is refused before it is dispatched is logged with the type in its path, and with no action.
+        verb = "delete" if method == "DELETE" else "create" if path.id is None else "update"
+        audited = AuditedRequest(
+            request, method, path, params, definition=BY_PATH.get((path.type or "").lower()), verb=verb
+        )
         exchange.audited = None if method == "GET" else audited
         public_handler = _PUBLIC_HANDLERS.get((path.type or "").lower())
         if public_handler is not None and (answer := await public_handler(self, audited, urls)) is not None:
@@ -395,7 +399,8 @@ class Api:
             check_revision(call, definition, methods.find_row(call, definition, path.id), wanted)
         data = parse_body(request, list(params))
         action = next((value for name, value in params if name == "action"), None)
-        planned = _plan(call, definition, path, method, data, action)
+        assert exchange.audited is not None
+        planned = _plan(call, exchange.audited, definition, data, action)
         _check_has_plan(call, planned)
         if isinstance(planned, methods.Operation):
             answer = await methods.operate(call, planned)
@@ -471,21 +476,22 @@ async def _read(call: Call, definition: Definition, path: ResourcePath, params: 
 
 
 def _plan(
-    call: Call, definition: Definition, path: ResourcePath, method: str, data: Mapping[str, Any], action: str | None
+    call: Call, audited: AuditedRequest, definition: Definition, data: Mapping[str, Any], action: str | None
 ) -> methods.Submission | methods.Operation | Json:
+    path, method, record = audited.path, audited.method, audited.record
     if method == "POST" and path.id is None:
-        return methods.plan_create(call, definition, data)
+        return methods.plan_create(call, record, definition, data)
     if path.id is None:
         methods.not_allowed(method, definition)
     if method == "POST" and path.link is None and action is not None:
-        return methods.plan_action(call, definition, path.id, action, data)
+        return methods.plan_action(call, record, definition, path.id, action, data)
     if method == "POST" and path.link is not None:
-        return methods.plan_create_child(call, definition, path.id, path.link, data)
+        return methods.plan_create_child(call, record, definition, path.id, path.link, data)
     if path.link is not None or method == "POST":
         methods.not_allowed(method, definition)
     if method == "PUT":
-        return methods.plan_update(call, definition, path.id, data)
-    return methods.plan_delete(call, definition, path.id)
+        return methods.plan_update(call, record, definition, path.id, data)
+    return methods.plan_delete(call, record, definition, path.id)
 
 
 def _check_has_plan(call: Call, planned: methods.Submission | methods.Operation | Json) -> None:

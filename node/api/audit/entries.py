@@ -15,10 +15,9 @@ from node.api.audit.redaction import HIDDEN, is_sensitive_name, to_bounded_json,
 from node.api.calls.access import login_of
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
-from node.api.definitions import BY_ID, BY_PATH, definition_of_row
+from node.api.definitions import BY_ID, definition_of_row
 from node.api.definitions.definition import Definition
 from node.api.definitions.stack_plans import STACK_PLAN
-from node.api.resources.output import link_named
 from node.api.resources.parse import ResourcePath, parse_body
 from node.auth.access import ANONYMOUS, Caller
 from node.http.server.errors import ApiError
@@ -34,7 +33,6 @@ UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
 UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 
-_VERBS = {"POST": "create", "PUT": "update", "DELETE": "delete"}
 _ID = re.compile(r"[\w.:!-]{1,100}\Z")
 
 
@@ -50,6 +48,17 @@ class AuditedRequest:
     caller: Caller = ANONYMOUS
     call: Call | None = None
     """The request's context, with the cluster state from before the change; None for an unknown caller."""
+    definition: Definition | None = None
+    """The type that the operation applies to; None if the request names no type."""
+    verb: str = ""
+    """`create`, `update`, `delete` or the name of an action."""
+    row: Any = None
+    """The row before the operation; None for `create`, and if the request has ended before the row was found."""
+
+    def record(self, definition: Definition, verb: str, row: Any) -> None:
+        """Note the operation that the dispatcher is about to authorize and run."""
+        self.definition = definition if row is None else definition_of_row(row, definition)
+        self.verb, self.row = verb, row
 
 
 def is_audited_status(status: int) -> bool:
@@ -69,11 +78,17 @@ def entry_of(
     body = _object(response.body)
     if (audited.path.type or "").lower() in ("token", "tokens"):
         return _entry_of_login(audited, body, response.status, state, now)
-    found = _subject(audited)
-    if found is None or body.get("type") == STACK_PLAN.id:
+    definition, verb, caller, call = audited.definition, audited.verb, audited.caller, audited.call
+    if (
+        not definition
+        or definition.id in UNAUDITED_TYPES
+        or verb in UNAUDITED_ACTIONS
+        or body.get("type") == STACK_PLAN.id
+    ):
         return None
-    definition, verb, input_type = found
-    caller = audited.caller
+    action = next((each for each in definition.actions if each.name == verb != "update"), None)
+    input_type = definition if action is None else BY_ID.get(action.input or "")
+    old = definition.values(call, audited.row) if call and definition.values and audited.row is not None else {}
     resource_id = _resource_id(audited.path, body)
     is_known = caller.kind != "anonymous"
     return AuditEntry(
@@ -83,13 +98,13 @@ def entry_of(
         account_id=account_of_caller(caller),
         auth_type=caller.auth_type if is_known else None,
         client=audited.request.client or (host.address if host else ""),
-        environment_id=_environment(audited, definition, body, resource_id, state) if is_known else None,
+        environment_id=_environment(audited, definition, old or body, resource_id, state) if is_known else None,
         resource_type=definition.id,
         resource_id=resource_id,
         code=response.status,
         request=_redacted_json(input_type, _request_body(audited), resource_id) if is_known else "",
         response=_redacted_json(BY_ID.get(str(body.get("type"))), body, resource_id) if is_known else "",
-        before=_redacted_json(definition, _previous_values(audited, definition, body), resource_id)
+        before=_redacted_json(definition, _previous_values(audited, old, body), resource_id)
         if response.status < 400
         else "",
     )
@@ -103,33 +118,8 @@ def _object(body: bytes) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _subject(audited: AuditedRequest) -> tuple[Definition, str, Definition | None] | None:
-    """Return the changed type, the kind of change, and the type of the request's body."""
-    path = audited.path
-    definition = BY_PATH.get((path.type or "").lower())
-    if definition is None or definition.id in UNAUDITED_TYPES:
-        return None
-    wanted = next((value for name, value in audited.params if name == "action"), None)
-    if audited.method == "POST" and path.link is not None:
-        link = link_named(definition, path.link)
-        return None if link is None else (BY_ID[link.type], "create", BY_ID[link.type])
-    if audited.method != "POST" or path.id is None or wanted is None:
-        return definition, _VERBS[audited.method], definition
-    action = next((each for each in definition.actions if each.name == wanted.lower()), None)
-    if action is None or action.name in UNAUDITED_ACTIONS:
-        return None
-    return definition, action.name, definition if action.name == "update" else BY_ID.get(action.input or "")
-
-
-def _previous_values(audited: AuditedRequest, definition: Definition, body: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the earlier values of `state` and of the fields that were sent, where the response differs."""
-    call, path = audited.call, audited.path
-    is_one = path.id is not None and path.link is None and body.get("type") in BY_ID
-    row = definition.find(call, path.id or "") if call and is_one and definition.find else None
-    values = None if row is None else definition_of_row(row, definition).values
-    if call is None or values is None:
-        return {}
-    old = values(call, row)
+def _previous_values(audited: AuditedRequest, old: Mapping[str, Any], body: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the `old` values of `state` and of the fields that were sent, where the response differs."""
     found = {name: old[name] for name in (*_request_body(audited), "state") if name in old and name in body}
     # Converted to JSON and back, so that tuples compare as lists.
     found = msgspec.json.decode(msgspec.json.encode(found))
@@ -146,11 +136,15 @@ def _resource_id(path: ResourcePath, body: Mapping[str, Any]) -> str | None:
 
 
 def _environment(
-    audited: AuditedRequest, definition: Definition, body: Mapping[str, Any], resource_id: str | None, state: State
+    audited: AuditedRequest, definition: Definition, values: Mapping[str, Any], resource_id: str | None, state: State
 ) -> int | None:
-    """Return the environment whose members may read the entry: that of the call, or of the resource."""
-    owner = resource_id if definition.id == "project" else body.get("accountId")
-    number = (audited.call and audited.call.scope) or parse_id(str(owner))
+    """Return the environment whose members may read the entry: that of the resource with these `values`.
+
+    The scope of the request counts only if the resource names no owner, and members can see its type.
+    """
+    owner = resource_id if definition.id == "project" else values.get("projectId") or values.get("accountId")
+    scope = audited.call.scope if audited.call and "project" in definition.acl else None
+    number = parse_id(str(owner)) or scope
     return number if number in state.environments else None
 
 

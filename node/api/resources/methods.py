@@ -7,7 +7,7 @@ A *row* is the stored record behind a resource, and a *command* is a change that
 `call` is the request's context, `text` is the resource id as written in the URL, and `data` is the parsed request body.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -48,6 +48,8 @@ _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
     UpdateHost: "host",
 }
 """Commands that set a name which must be unique in the whole cluster, with what they name."""
+Recorder = Callable[[Definition, str, Any], None]
+"""Tells the audit log the type, the verb and the row of an operation, before the operation is authorized."""
 
 
 class Submission(msgspec.Struct, frozen=True):
@@ -142,8 +144,9 @@ def _headers_of(file: File) -> tuple[tuple[str, str], ...]:
     return (("Content-Type", file.media_type), ("Content-Disposition", disposition), ("Cache-Control", "private"))
 
 
-def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> Submission:
+def plan_create(call: Call, record: Recorder, definition: Definition, data: Mapping[str, Any]) -> Submission:
     """Plan POST /TYPE: validate the body, and return the Submission that creates the resource."""
+    record(definition, "create", None)
     require_permission(call, definition, "c", "POST")
     if definition.create is None:
         not_allowed("POST", definition)
@@ -152,7 +155,9 @@ def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> 
     return Submission(creation.command, definition, None, 201, creation.reveal, creation.identity)
 
 
-def plan_create_child(call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]) -> Submission:
+def plan_create_child(
+    call: Call, record: Recorder, definition: Definition, text: str, name: str, data: Mapping[str, Any]
+) -> Submission:
     """Plan POST /TYPE/ID/LINK, which creates a resource of the type that the link `name` leads to.
 
     The new resource's reference to its parent is set to the resource in the URL.
@@ -163,14 +168,19 @@ def plan_create_child(call: Call, definition: Definition, text: str, name: str, 
         raise ApiError("Not Found", f"a {definition.id} has no link {name[:60]}")
     if link.reference is None:
         not_allowed("POST", BY_ID[link.type])
-    return plan_create(call, BY_ID[link.type], {**data, link.reference: str(render(call, definition, row)["id"])})
+    return plan_create(
+        call, record, BY_ID[link.type], {**data, link.reference: str(render(call, definition, row)["id"])}
+    )
 
 
-def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str, Any]) -> Submission | Json:
+def plan_update(
+    call: Call, record: Recorder, definition: Definition, text: str, data: Mapping[str, Any]
+) -> Submission | Json:
     """Plan PUT /TYPE/ID. If the body sets no writable field, return the unchanged resource as the response."""
     require_permission(call, definition, "u", "PUT")
     row = find_row(call, definition, text)
     definition = definition_for_changes(row, definition)
+    record(definition, "update", row)
     if definition.update is None:
         not_allowed("PUT", definition)
     _check_may_change(call, definition, row)
@@ -181,11 +191,12 @@ def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str
     return Submission(definition.update(call, row, wanted), definition, row, 200, {})
 
 
-def plan_delete(call: Call, definition: Definition, text: str) -> Submission | Json:
+def plan_delete(call: Call, record: Recorder, definition: Definition, text: str) -> Submission | Json:
     """Plan DELETE /TYPE/ID. If the resource's removal has already begun, return the resource as the response."""
     require_permission(call, definition, "d", "DELETE")
     row = find_row(call, definition, text)
     definition = definition_for_changes(row, definition)
+    record(definition, "delete", row)
     if definition.delete is None:
         not_allowed("DELETE", definition)
     _check_may_change(call, definition, row)
@@ -201,7 +212,7 @@ def plan_delete(call: Call, definition: Definition, text: str) -> Submission | J
 
 
 def plan_action(
-    call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]
+    call: Call, record: Recorder, definition: Definition, text: str, name: str, data: Mapping[str, Any]
 ) -> Submission | Operation | Json:
     """Plan POST /TYPE/ID?action=NAME.
 
@@ -214,6 +225,7 @@ def plan_action(
     action = next((one for one in definition.actions if one.name == name.lower()), None)
     if action is None:
         raise ApiError("InvalidAction", f"a {definition.id} has no action {name[:60]}")
+    record(definition, action.name, row)
     _check_may_act(call, definition, action, row)
     if action.later is not None:
         raise ApiError("ActionNotAvailable", f"{name}: {action.later}")
