@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl
 import msgspec
 import trio
 
+from node.api.audit.entries import issuing_account
 from node.api.calls.call import NodeContext
 from node.api.definitions.definition import Values
 from node.api.definitions.stacks import redeploy_values
@@ -113,6 +114,7 @@ class Webhooks:
                 created=now,
                 event="api.stack.redeploy",
                 who=f"webhook {row.hook.name}",
+                issuer_id=issuing_account(self._node.replica.state, row.hook.issuer),
                 client=request.client,
                 environment_id=row.stack.environment_id,
                 resource_type="environment",

@@ -1,8 +1,10 @@
 """Entries of the audit log."""
 
-from typing import ClassVar, Literal
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
+
+from node.model.features import Since
 
 AuthType = Literal["AdminAuth", "BasicAuth", "RegistrationToken", "TokenAccount", "TokenAuth"]
 """How a caller authenticated, in the words of the v1 API's audit logs."""
@@ -35,6 +37,13 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """The changed resource as it was before; JSON."""
     times: int = 1
     """How many equal refusals this entry stands for."""
+    issuer_id: Annotated[int | None, Since(5)] = None
+    """The account that created the environment's key or the webhook that was used, if that is known."""
+
+    @property
+    def share(self) -> int | None:
+        """The id of the person, else of the environment, whose room in the log the entry takes; None: the cluster's."""
+        return None if self.event.startswith("host.") else self.issuer_id or self.account_id or self.environment_id
 
 
 class AuditRow(AuditEntry, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -22,7 +22,7 @@ from node.api.resources.parse import ResourcePath, parse_body
 from node.auth.access import ANONYMOUS, Caller
 from node.http.server.errors import ApiError
 from node.http.server.messages import Request, Response
-from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, State
+from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, Issuer, State
 from node.state.tables.audit import LOGIN, LOGOUT, MAX_TEXT, MAX_WORD
 from node.state.tables.members import find_account
 
@@ -96,6 +96,7 @@ def entry_of(
         event=f"api.{UI_NAMES.get(definition.id, definition.id)}.{verb}",
         who=name_caller(caller, state, host)[:MAX_WORD],
         account_id=account_of_caller(caller),
+        issuer_id=issuing_account(call.state if call else state, Issuer(key_id=caller.key_id)),
         auth_type=caller.auth_type if is_known else None,
         client=audited.request.client or (host.address if host else ""),
         environment_id=_environment(audited, definition, old or body, resource_id, state) if is_known else None,
@@ -153,6 +154,13 @@ def account_of_caller(caller: Caller) -> int | None:
     if caller.kind == "admin":
         return caller.account_id or ADMIN_ACCOUNT_ID
     return caller.account_id or caller.environment_id
+
+
+def issuing_account(state: State, issuer: Issuer | None) -> int | None:
+    """Follow API keys to their creators, and return the account at the end; None if no account is recorded."""
+    while issuer is not None and (key := state.api_keys.get(issuer.key_id or 0)) is not None:
+        issuer = key.issuer
+    return None if issuer is None else issuer.account_id
 
 
 def name_caller(caller: Caller, state: State, host: Host | None) -> str:

@@ -15,6 +15,7 @@ import trio
 
 from node.commands import RecordAudit
 from node.model import AuditEntry, RefusedError
+from node.model.fairness import round_robin
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
@@ -22,7 +23,7 @@ from protocol.ids import NodeId
 BATCH_DELAY = 0.5
 """Seconds in which entries are collected for one command."""
 MAX_WAITING = 1000
-"""Most entries in the backlog, not counting refusals; further ones are dropped."""
+"""Most entries in the backlog, not counting refusals; beyond that, the person with the most loses the newest."""
 MAX_BATCH = 64
 """Most entries in one Raft command, not counting refusals and the entry that reports dropped entries."""
 REFUSAL_REPORT_INTERVAL = 60.0
@@ -38,7 +39,7 @@ log = logging.getLogger("corral.audit")
 
 
 class RefusalCounter:
-    """Merges refusals of one kind into one entry with a count.  Kinds beyond `at_most` share one entry."""
+    """Merges refusals of one kind into one entry with a count.  Beyond `at_most`, the busiest lose their details."""
 
     def __init__(self, at_most: int) -> None:
         self._at_most = at_most
@@ -49,14 +50,18 @@ class RefusalCounter:
 
     def add(self, entry: AuditEntry) -> None:
         """Count one refusal.  The first entry of its kind is kept, and later ones only raise that entry's `times`."""
-        key: Hashable = (entry.event, entry.who, entry.client, entry.resource_id, entry.code)
-        if key not in self._kinds and len(self._kinds) >= self._at_most:
-            key = None
-            entry = AuditEntry(
-                created=entry.created, event="api.refused", who="others", auth_type=entry.auth_type, code=entry.code
+        self._merge((entry.event, entry.who, entry.share, entry.client, entry.resource_id, entry.code), entry)
+        kinds = [key for key in self._kinds if key is not None]
+        if len(kinds) > self._at_most:
+            last = self._kinds.pop(
+                round_robin(kinds, lambda key: self._kinds[key].share or self._kinds[key].client)[-1]
             )
+            kept = {name: getattr(last, name) for name in ("created", "auth_type", "code", "times")}
+            self._merge(None, AuditEntry(event="api.refused", who="others", **kept))
+
+    def _merge(self, key: Hashable, entry: AuditEntry) -> None:
         first = self._kinds.get(key)
-        self._kinds[key] = entry if first is None else msgspec.structs.replace(first, times=first.times + 1)
+        self._kinds[key] = entry if first is None else msgspec.structs.replace(first, times=first.times + entry.times)
 
     def take(self) -> list[AuditEntry]:
         """Return the merged entries, and reset the counter."""
@@ -79,15 +84,16 @@ class Backlog:
         self._latest = 0
 
     def add(self, entry: AuditEntry, now: float) -> None:
-        """Queue an entry, or drop it if the backlog is full.  Its `created` time is raised if needed to be unique."""
+        """Queue an entry; a full backlog then drops one.  Its `created` time is raised if needed to be unique."""
         self._latest = max(entry.created, self._latest + 1)
         entry = msgspec.structs.replace(entry, created=self._latest)
         if entry.code >= 400:
             (self._anonymous_refused if entry.auth_type is None else self._refused).add(entry)
-        elif len(self._entries) < MAX_WAITING:
+        else:
             self._entries.append(entry)
             self._since = min(self._since, now)
-        else:
+        if len(self._entries) > MAX_WAITING:
+            self._entries.remove(round_robin(self._entries, lambda each: each.share)[-1])
             if not self._lost:
                 log.warning("the audit log accepts no entries: changes from now on will be missing in it")
             self.lose(1)

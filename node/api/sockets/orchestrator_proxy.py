@@ -87,7 +87,7 @@ class OrchestratorProxy:
         return ProxiedRequest(request, target, caller, who, *rules.find_role(caller, target, replica.state))
 
     def _audit(self, proxied: ProxiedRequest, status: int) -> None:
-        if (entry := rules.entry_of(proxied, status, self.node.now_ms())) is not None:
+        if (entry := rules.entry_of(proxied, status, self.node.replica.state, self.node.now_ms())) is not None:
             self.node.audit(entry)
 
     async def _serve(

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from node.api.audit.entries import account_of_caller, is_audited_status
+from node.api.audit.entries import account_of_caller, is_audited_status, issuing_account
 from node.api.calls import browser
 from node.api.calls.context import Scope, role_of, scope_of, urls_of
 from node.api.sockets import http_heads
@@ -24,7 +24,7 @@ from node.http.parser import InvalidMessage, ResponseHead
 from node.http.rendering import render_head
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Request, Response
-from node.model import AuditEntry, Host, State
+from node.model import AuditEntry, Host, Issuer, State
 from node.state.confinement import needs_privileges
 from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId
@@ -277,7 +277,7 @@ def _allowed(headers: Headers, proxied: ProxiedRequest) -> Headers:
     return kept
 
 
-def entry_of(proxied: ProxiedRequest, status: int, now: int) -> AuditEntry | None:
+def entry_of(proxied: ProxiedRequest, status: int, state: State, now: int) -> AuditEntry | None:
     """Return the audit log entry for a request; None if it is harmless, or its HTTP `status` is not audited.
 
     The entry omits body and query, which may hold secrets. `now` is in milliseconds since the epoch.
@@ -290,6 +290,7 @@ def entry_of(proxied: ProxiedRequest, status: int, now: int) -> AuditEntry | Non
         event=f"api.{target.name}.{'connect' if proxied.upgrade else _VERBS.get(request.method, 'update')}",
         who=proxied.who[:MAX_WORD],
         account_id=account_of_caller(proxied.caller),
+        issuer_id=issuing_account(state, Issuer(key_id=proxied.caller.key_id)),
         auth_type=proxied.caller.auth_type,
         client=request.client,
         environment_id=proxied.environment_id,

@@ -1,14 +1,16 @@
 """Command handler for the audit log: validation of new entries and eviction of old rows.
 
 The log's capacity is divided fairly among *shares*; the largest shares lose their oldest rows first. A share is one
-account's successful requests in one environment, or its logins and logouts. Failed requests form two common shares, of
-authenticated and of unknown callers. Age is the order of arrival, regardless of timestamps.
+person's successful requests, or the cluster's events, and is divided likewise among environments and logins. Failed
+requests form two limited shares: that of authenticated callers is divided by person, that of unknown callers by
+address. Age is the order of arrival, regardless of timestamps.
 """
 
 from collections.abc import Iterable, Sequence
 
 from node.commands import RecordAudit
 from node.model import AuditEntry, AuditRow, Done, Host, RefusedError
+from node.model.fairness import round_robin
 from node.state.handlers import handles
 from node.state.txn import Txn
 
@@ -41,7 +43,8 @@ def record_audit(txn: Txn, command: RecordAudit) -> Done:
         if abs(txn.at - entry.created) > MAX_CLOCK_SKEW_MS:
             fields["created"] = txn.at
         txn.put(AuditRow(id=txn.next_id(AuditRow), host_id=host_id, **fields))
-    for row_id in rows_to_evict(txn.table(AuditRow).values()):
+    select = rows_to_evict if txn.feature_level >= 5 else _rows_to_evict_at_level_4
+    for row_id in select(txn.table(AuditRow).values()):
         txn.drop(AuditRow, row_id)
     return Done("auditLog", len(new))
 
@@ -58,6 +61,19 @@ def _check(entry: AuditEntry) -> None:
 
 def rows_to_evict(rows: Iterable[AuditRow]) -> list[int]:
     """Return the ids of the rows to delete so that the log is within its limits. `rows` must be sorted by id."""
+    newest = list(rows)[::-1]
+    failed = [row for row in newest if row.code >= 400]
+    candidates = (
+        *round_robin((row for row in newest if row.code < 400), lambda row: (row.share, _share_of(row))),
+        *round_robin((row for row in failed if row.auth_type), lambda row: row.share)[:MAX_REFUSED],
+        *round_robin((row for row in failed if not row.auth_type), lambda row: row.client)[:MAX_UNAUTHENTICATED],
+    )
+    in_turn = round_robin(candidates, lambda row: row.share if row.code < 400 else _share_of(row))
+    return sorted({row.id for row in newest} - {row.id for row in in_turn[:MAX_ROWS]})
+
+
+def _rows_to_evict_at_level_4(rows: Iterable[AuditRow]) -> list[int]:
+    """Like `rows_to_evict`, but with a share for each pair of environment and account."""
     evicted: list[int] = []
     shares: dict[object, list[int]] = {"strangers": [], "refused": []}
     for row in rows:

@@ -3,6 +3,7 @@
 from math import inf
 from typing import Any
 
+import pytest
 import trio
 from trio.testing import MockClock
 
@@ -23,6 +24,8 @@ from node.model import AuditEntry, AuditRow, Done
 from node.runtime.supervisor import Supervisor
 from node.state.tables.audit import MAX_TEXT, MAX_WORD
 from tests.fakes.replica import ME, START, FakeReplica
+from tests.node.api.client import Client, make_stack
+from tests.node.api.world import OWN, World
 
 
 def entry(created: int = START, **fields: Any) -> AuditEntry:
@@ -195,3 +198,28 @@ async def test_batch_that_the_state_refuses_is_counted_as_lost(autojump_clock: M
         audit_writer.note(entry(event=event))
         await audit_writer.flush()
     assert [row.event for row in rows(replica)] == ["later", "audit.lost"]
+
+
+@pytest.mark.parametrize("code", [200, 403])
+def test_flood_of_one_person_leaves_room_in_the_backlog_for_others(code: int) -> None:
+    backlog, taken = Backlog(), list[AuditEntry]()
+    for number, account_id in enumerate([7] * MAX_WAITING + [8, 7] * 10):
+        backlog.add(entry(account_id=account_id, resource_id=f"1s{number}", code=code), 0)
+    while backlog.due_at() < inf:
+        taken += backlog.take(0)
+    assert sum(each.account_id == 8 for each in taken) == 10
+    assert sum(each.times for each in taken) == MAX_WAITING + 20
+
+
+async def test_keys_and_webhooks_use_the_share_of_their_creator(world: World) -> None:
+    def holder(key: Any) -> Client:
+        return Client(world.replica, key=(key["publicValue"], key["secretValue"]))
+
+    owner = next(each.client for each in world.callers if each.name == "owner")
+    key = holder(await owner.make(f"/v1/projects/{OWN}/apikeys", {}))
+    person, stranger = world.root.audited[-1].account_id, Client(world.replica)
+    second = holder(await key.make("/v1/apikeys", {}))
+    stack = await make_stack(second)
+    hook = await key.make("/v1/webhooks", {"name": "ci", "environmentId": stack["id"]})
+    await stranger.post(hook["url"])
+    assert [each.audited[-1].share for each in (key, second, stranger)] == [person] * 3

@@ -109,3 +109,10 @@ def test_entry_longer_than_any_node_makes_is_refused(field: str) -> None:
 )
 def test_level_leaves_the_small_alone_and_the_large_equal(sizes: list[int], room: int, level: int) -> None:
     assert fair_share_limit(sizes, room) == level
+
+
+@pytest.mark.parametrize("code", [200, 403])
+def test_person_with_many_environments_pushes_out_only_own_rows(code: int) -> None:
+    others = (*entries(50, account_id=1, code=code), *entries(50, first=AT + 50, event="host.join", auth_type=None))
+    flood = [entries(1, first=AT + each, account_id=7, environment_id=each, code=code)[0] for each in range(100, 2200)]
+    assert set(recorded(recorded(grown(1), *others), *flood).audit_log) >= set(range(1, 101))
