@@ -18,6 +18,7 @@ from node.capabilities.monitoring.plan.problems.hosts import is_hidden, is_in_ma
 from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.commands import QueueAlerts
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, State, ToldProblem
+from node.model.fairness import round_robin
 from node.model.timing import backoff
 from node.state.tables.alerts import MAX_NOTIFIED, MAX_OUTBOX, MAX_TEXT
 
@@ -158,6 +159,22 @@ def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], no
     return list(filter(is_wanted, groups.values()))
 
 
+def _rank_fairly(state: State, problems: Sequence[Problem], items: Iterable[Problem | AlertItem]) -> list[str]:
+    """Return the keys of `items`, taking turns among environments and, within each, among kinds of problems.
+
+    Dead hosts come first in each turn. Other ties keep their order. `problems` are the current problems.
+    """
+    current = {each.key: each.environment_id for each in problems}
+    ids = {_line(each.name, 64): each.id for each in state.environments.values() if each.name}
+
+    def environment_of(item: Problem | AlertItem) -> int | None:
+        return item.environment_id if isinstance(item, Problem) else current.get(item.key, ids.get(item.environment))
+
+    hosts_first = sorted(items, key=lambda each: each.kind != "host-down")
+    by_kind = round_robin(hosts_first, lambda each: (environment_of(each), each.kind))
+    return [each.key for each in round_robin(by_kind, environment_of)]
+
+
 def plan_alerts(
     state: State, row: AlertReceiver, problems: Sequence[Problem], watch: ProblemTracker, now: int
 ) -> QueueAlerts | None:
@@ -171,20 +188,21 @@ def plan_alerts(
     delay = delay_ms(state)
     known = {each.item.key: each for each in row.told if each.ended is None or now - each.ended < FLAP_WINDOW * delay}
     reported = {key: each for key, each in known.items() if each.ended is None}
-    ended = [each for each in reported.values() if watch.has_ended(state, each, now, delay)]
-    due = [
-        each
-        for each in groups_for(state, row, problems, now)
-        if watch.should_fire(each, reported.get(each[0].key), delay)
-    ]
-    new = [each for each in due if each[0].key not in reported][: max(0, MAX_NOTIFIED - len(reported) + len(ended))]
-    begun = [
-        [replace(group[0], severity="critical" if _is_critical(group) else "warning"), *group[1:]]
-        for group in (*(each for each in due if each[0].key in reported), *new)
-    ]
+    ended = {key: each.item for key, each in reported.items() if watch.has_ended(state, each, now, delay)}
+    due = {
+        group[0].key: [replace(group[0], severity="critical" if _is_critical(group) else "warning"), *group[1:]]
+        for group in groups_for(state, row, problems, now)
+        if watch.should_fire(group, reported.get(group[0].key), delay)
+    }
+    lasting = [each.item for key, each in reported.items() if key not in ended]
+    new = [group[0] for key, group in due.items() if key not in reported]
+    ranked = _rank_fairly(state, problems, [*lasting, *new])
+    begun = [due[key] for key in ranked[:MAX_NOTIFIED] if key in due]
     if not ended and not begun:
         return None
-    known |= {each.item.key: replace(each, ended=now) for each in ended}
+    for key in ranked[MAX_NOTIFIED:]:
+        known.pop(key, None)  # It is sent again when there is room.
+    known |= {key: replace(reported[key], ended=now) for key in ended}
     for first, *_ in begun:
         item = replace(item_of(state, first), advice="", affects=())
         is_flapping = reported[first.key].is_flapping if first.key in reported else first.key in known
@@ -192,7 +210,7 @@ def plan_alerts(
     kept = sorted(known.values(), key=lambda each: (each.ended is not None, -(each.ended or 0)))[:MAX_NOTIFIED]
     shown = [each for group in begun for each in group[: max(1, MAX_LISTED // len(begun))]][:MAX_LISTED]
     messages = (
-        *_message(row, "resolved", now, [each.item for each in ended], len(ended)),
+        *_message(row, "resolved", now, [ended[key] for key in _rank_fairly(state, (), ended.values())], len(ended)),
         *_message(row, "firing", now, [item_of(state, each) for each in shown], sum(map(len, begun))),
     )
     return QueueAlerts(id=row.id, revision=row.revision, told=tuple(kept), messages=messages)

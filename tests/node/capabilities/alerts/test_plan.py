@@ -208,3 +208,23 @@ def test_drained_host_may_be_switched_off_but_its_vote_is_missed() -> None:
     problems = problems_in(desk.replica.state, voters=tuple(map(node_id, (1, 2, 3))))
     assert [each.key for each in problems] == ["host-2-down", "no-spare-voter"]
     assert desk.hear(300, *problems) == ["firing no-spare-voter"]
+
+
+@pytest.mark.parametrize("environments", [1, 3, 2 * MAX_NOTIFIED])
+@pytest.mark.parametrize("head_start", [0, 300])
+def test_flood_never_hides_a_dead_host(environments: int, head_start: int) -> None:
+    desk, host = AlertDesk(), problem("dead", kind="host-down")
+    flood = [problem(f"p{number}", environment_id=5 + number % environments) for number in range(2 * MAX_NOTIFIED)]
+    desk.hear(head_start, *flood)
+    (message,) = desk.hear(900, *flood, host)
+    assert message.startswith("firing dead")
+    assert desk.hear(300, *flood)[0] == "resolved dead"
+
+
+@pytest.mark.parametrize("head_start", [0, 300])
+def test_flood_never_hides_the_problems_of_others(head_start: int) -> None:
+    desk, others = AlertDesk(), (problem("foreign", environment_id=7), problem("cluster", environment_id=None))
+    flood = [problem(f"p{number}") for number in range(2 * MAX_NOTIFIED)]
+    desk.hear(head_start, *flood)
+    firing, resolved = desk.hear(900, *flood, *others) + desk.hear(900)
+    assert {"foreign", "cluster"} <= set(firing.split()) & set(resolved.split())
