@@ -130,6 +130,8 @@ class _Smtp(socketserver.BaseRequestHandler):
             case b"AUTH":
                 self.is_known = base64.b64decode(words[2]) == b"\0ada\0secret"
                 self._say("235 welcome" if self.is_known else f"535 {ANSWER}")
+            case b"RCPT" if b"<unknown@" in words[1]:
+                self._say(f"550 {ANSWER}")
             case b"DATA":
                 self._say("354 go on")
                 text = b"".join(iter(self.lines.readline, b".\r\n"))

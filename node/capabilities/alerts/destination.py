@@ -21,6 +21,10 @@ class DeliveryError(Exception):
     """An alert could not be delivered. The text may be shown to every member of the receiver's environment."""
 
 
+class PartialDeliveryError(DeliveryError):
+    """A mail has reached only some of its recipients. It is not sent again, because they would get it twice."""
+
+
 class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The URL, credentials and mail addresses of a webhook or mailbox; stored together, encrypted."""
 

@@ -19,7 +19,7 @@ from weakref import WeakValueDictionary
 import msgspec
 import trio
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, admin_only_networks
+from node.capabilities.alerts.destination import DeliveryError, Destination, PartialDeliveryError, admin_only_networks
 from node.capabilities.alerts.outage import OUTAGE_ALERT_STATUS, OutageAlerts
 from node.capabilities.alerts.plan import GIVE_UP_MS, ProblemTracker, delay_ms, is_due, plan_alerts, receivers_of
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
@@ -194,6 +194,7 @@ class AlertDispatcher:
             log.log(logging.DEBUG if row.failures else logging.WARNING, "receiver %s fails: %s", row.name, error)
             # Never drop the last message: only a delivery shows that the receiver works again.
             gives_up = len(row.outbox) > 1 and self._consensus.time_ms() - message.at > GIVE_UP_MS
+            gives_up |= isinstance(error, PartialDeliveryError)
             return RecordAlertDelivery(id=row.id, message=message.id, error=str(error), gives_up=gives_up)
         self._delivered[row.id] = message.id
         return RecordAlertDelivery(id=row.id, message=message.id)

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from node.capabilities.alerts.destination import DeliveryError
+from node.capabilities.alerts.destination import DeliveryError, PartialDeliveryError
 from node.capabilities.alerts.plan import delay_ms, outage_message, receivers_of
 from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.commands import ReportOutageAlert
@@ -145,7 +145,8 @@ class OutageAlerts:
 
     async def _send_one(self, row: AlertReceiver, message: AlertMessage) -> None:
         try:
-            await self._send(row, message)
+            with suppress(PartialDeliveryError):
+                await self._send(row, message)
             self._sent = {**self._sent, _outage_key(row): message.items[0]}
         except DeliveryError as error:
             log.warning("receiver %s was not notified that there is no leader: %s", row.name, error)

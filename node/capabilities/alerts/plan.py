@@ -225,9 +225,9 @@ def _message(
 
 
 def is_due(row: AlertReceiver, now: int) -> bool:
-    """Whether the receiver has a queued message, and the backoff after its last failed delivery has passed."""
+    """Whether the receiver has a queued message that is newer than its last attempt, or whose backoff has passed."""
     wait = backoff(row.failures, FIRST_RETRY_MS, LAST_RETRY_MS)
-    return bool(row.outbox) and not 0 <= now - row.tried < wait
+    return bool(row.outbox) and (row.outbox[0].at > row.tried or not 0 <= now - row.tried < wait)
 
 
 def outage_message(state: State, row: AlertReceiver, problem: Problem, now: int) -> AlertMessage | None:

@@ -19,7 +19,7 @@ from email.message import EmailMessage
 from email.utils import formatdate
 from typing import Any
 
-from node.capabilities.alerts.destination import DeliveryError, Destination
+from node.capabilities.alerts.destination import DeliveryError, Destination, PartialDeliveryError
 from node.capabilities.alerts.wording import request_of, text_of, title_of
 from node.http.client import FetchError, fetch, tls_context
 from node.http.ssrf import is_internal, resolve_checked
@@ -141,9 +141,11 @@ def _mail(connection: socket.socket, to: Destination, message: AlertMessage, clu
             client.starttls(context=tls_context(to.authority))
         if to.password:
             client.login(to.username, to.password)
-        client.send_message(mail, to.sender, to.recipients)
+        refused = client.send_message(mail, to.sender, to.recipients)
         with suppress(OSError):
             client.quit()
+    if refused:
+        raise PartialDeliveryError(f"{to.host} refuses {', '.join(refused)}: only the other recipients got the mail")
 
 
 def _explain(error: Exception) -> str:

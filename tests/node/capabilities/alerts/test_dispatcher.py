@@ -16,7 +16,7 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.capabilities.alerts.destination import DeliveryError
+from node.capabilities.alerts.destination import DeliveryError, PartialDeliveryError
 from node.capabilities.alerts.dispatcher import THREADS, AlertDispatcher, AlertSender
 from node.capabilities.alerts.plan import DEFAULT_DELAY, FLAP_COOLDOWN
 from node.capabilities.monitoring.plan.problems.problem import Problem
@@ -47,6 +47,7 @@ class AlertWorld:
     leader: NodeId | None = NODES[0]
     wrong: set[str] = field(default_factory=set)
     is_receiver_down: bool = False
+    is_recipient_unknown: bool = False
     got: list[AlertMessage] = field(default_factory=list)
     running: dict[NodeId, tuple[AlertDispatcher, trio.CancelScope]] = field(default_factory=dict)
 
@@ -78,6 +79,8 @@ class AlertWorld:
         if self.is_receiver_down:
             raise DeliveryError("down")
         self.got.append(message)
+        if self.is_recipient_unknown:
+            raise PartialDeliveryError("refuses bob")
         await trio.sleep(self.rng.uniform(0, 20))
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
@@ -238,3 +241,15 @@ async def test_slow_receivers_take_only_the_threads_of_their_own() -> None:
                     await post._run(pool, lambda _: None)
         finally:
             end.set()
+
+
+async def test_partly_delivered_mail_is_an_error_and_is_sent_once(autojump_clock: MockClock, tmp_path: Path) -> None:
+    async def scene(world: AlertWorld) -> None:
+        world.is_recipient_unknown = True
+        for leader in (None, NODES[0]):
+            world.leader = leader
+            await trio.sleep(10 * DEFAULT_DELAY)
+        assert [each.status for each in world.got] == ["firing", "resolved"]
+        assert world.log.state.alert_receivers[1].error == "refuses bob"
+
+    assert await run_seed(tmp_path, scene, 0) is None

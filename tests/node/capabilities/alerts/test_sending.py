@@ -170,3 +170,10 @@ def test_words_of_a_container_neither_block_the_mail_nor_call_everybody(what: st
         deliver(Destination(url=hook.url), "slack", message, "c", None)
     assert what[2:] in server.mails[0]["Subject"]
     assert b"@channel" not in hook.posts[0].body
+
+
+def test_mail_that_reaches_only_some_recipients_names_the_others() -> None:
+    with serving(MailServer()) as server:
+        boxes = MAIL | {"recipients": ("ops@example.org", "unknown@example.org")}
+        fails("refuses unknown@example.org:", f"smtp+plain://127.0.0.1:{server.port}", "mail", **boxes)
+    assert len(server.mails) == 1
