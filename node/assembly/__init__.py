@@ -68,7 +68,7 @@ class Node:
         self._feed = Feed(adapters.now_ms, lambda: base.consensus.applied_index)
         self._host: HostParts = HostParts(base, options, self._feed)
         self._membership = MembershipParts(base, self._host, self.audit_writer)
-        self._data: DataParts = DataParts(base, self._host)
+        self._data: DataParts = DataParts(base, self._host, options.folders)
         self._integrations = IntegrationParts(base)
         self._monitoring = self._make_monitoring(options)
         self.host_reporter = self._host.reporter

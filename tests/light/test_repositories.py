@@ -1,7 +1,9 @@
 """The repository of an environment, with real restic on a folder."""
 
 import json
+from base64 import b64encode
 from pathlib import Path
+from typing import Any
 
 from scripts.lightlib.cluster import LightCluster, LightNode, run_node
 from tests.light.conftest import says
@@ -82,3 +84,30 @@ def test_the_mode_live_of_one_service_never_applies_to_another(light: LightClust
 
     assert modes("shop") == {"shop_data": "live", "rows": "paused"}
     assert modes("shop/db", "shop/sql")["rows shop_data"] == "paused"
+
+
+def set_repository(node: LightNode, location: object, environment: str = "1a5", **more: Any) -> str:
+    body = {"location": str(location), "password": "secret"}
+    return str(node.ask("POST", f"/v1/projects/{environment}/backuprepositories", body, **more).body)
+
+
+def test_a_repository_is_never_in_or_above_the_folders_of_corral(light: LightCluster, tmp_path: Path) -> None:
+    first, link, folder = light.found(), tmp_path / "link", tmp_path / "backups"
+    link.symlink_to(first.data)
+    (tmp_path / "away").symlink_to("/usr/lib")
+    for each in (first.data / "new", first.run / "new", first.data.parent, link / "new", tmp_path / "away/../link"):
+        assert "Corral's own" in set_repository(first, each)
+    succeeds(first, "volume", "repository", "set", str(folder))
+    folder.symlink_to(folder.rename(first.data / "moved"))
+    for words in (("show", "--check"), ("check",)):
+        says(run_node("volume", "repository", *words, "--url", first.url), 1, "Corral's own")
+
+
+def test_only_administrators_put_a_repository_at_an_internal_address(light: LightCluster) -> None:
+    first = light.found()
+    succeeds(first, "env", "update", "Default", "--host-privileges", "--yes")
+    key = first.ask("POST", "/v1/projects/1a5/apikeys", {}).body
+    login = b64encode(f"{key['publicValue']}:{key['secretValue']}".encode()).decode()
+    for each in ("sftp://me@localhost:1//a", "s3:http://127.0.0.1:1/a", "s3:169.254.169.254/a", "s3:2130706433/a"):
+        assert "only administrators" in set_repository(first, each, headers={"Authorization": f"Basic {login}"})
+    assert "restic: " in set_repository(first, "sftp://me@localhost:1//a")

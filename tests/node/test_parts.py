@@ -57,6 +57,7 @@ from node.commands import (
     RotateKeys,
     UpdateService,
 )
+from node.config import Folders
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
@@ -371,6 +372,7 @@ async def backup_gets_its_answer(folder: Path) -> None:
         MemoryEngine(replica.now_ms),
         None,
         b"",
+        Folders(),
         folder,
         lambda: True,
         replica.now_ms,

@@ -63,6 +63,7 @@ def _create(call: Call, data: Input) -> Creation:
     keys = {name: data[field] for field, name in _KEYS.items() if data.get(field)}
     if any("\0" in each for each in keys.values()):
         raise ApiError("InvalidFormat", "passwords and keys are texts without the character NUL")
+    keys["is_by_member"] = call.caller.kind != "admin"
 
     async def try_and_seal(access: Access) -> AnyCommand:
         secret = await access.seal(environment_id, msgspec.json.encode(keys), repository_purpose(location))

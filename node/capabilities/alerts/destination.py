@@ -1,4 +1,4 @@
-"""The destination of an alert receiver (URL and credentials), and the networks only administrators may send to.
+"""The destination of an alert receiver (URL and credentials).
 
 No error message repeats the URL, since for most services the URL is the password.
 """
@@ -8,13 +8,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from node.model import AlertFormat, RefusedError, State
+from node.model import AlertFormat, RefusedError
 
 PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465, "smtp+plain": 25}
 """The supported URL schemes with their default ports."""
 _URL = re.compile(r"[a-z+]{4,10}://(?:[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?(?:[/?][!-~]*)?")
 _MAILBOX = re.compile(r"[A-Za-z0-9_.+=-]{1,64}@[A-Za-z0-9.-]{1,190}")
-_KUBERNETES_SERVICE_NETWORK = "10.43.0.0/16"
 
 
 class DeliveryError(Exception):
@@ -72,10 +71,3 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
             raise RefusedError("MissingRequired", "a login has a user name and a password", "password")
         if self.password and self.scheme == "smtp+plain":
             raise RefusedError("InvalidOption", "a password is sent only with TLS: use smtp:// or smtps://", "url")
-
-
-def admin_only_networks(state: State) -> list[str]:
-    """Return the cluster's own networks and addresses, to which only administrators may send alerts (against SSRF)."""
-    hosts = (row for row in state.hosts.values() if row.removed is None)
-    addresses = (each for row in hosts for each in (row.address, *row.facts.addresses))
-    return [_KUBERNETES_SERVICE_NETWORK, state.cluster.overlay_network, *addresses]

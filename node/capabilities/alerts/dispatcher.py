@@ -19,7 +19,7 @@ from weakref import WeakValueDictionary
 import msgspec
 import trio
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, PartialDeliveryError, admin_only_networks
+from node.capabilities.alerts.destination import DeliveryError, Destination, PartialDeliveryError
 from node.capabilities.alerts.outage import OUTAGE_ALERT_STATUS, OutageAlerts
 from node.capabilities.alerts.plan import GIVE_UP_MS, ProblemTracker, delay_ms, is_due, plan_alerts, receivers_of
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
@@ -29,6 +29,7 @@ from node.consensus.driver import Consensus
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, RefusedError
 from node.parts import Part
 from node.peers.rpc import PeerClient
+from node.plan.internal_networks import admin_only_networks
 from node.ports import Offload, Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.errors import AuthenticityError

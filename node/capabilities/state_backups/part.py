@@ -36,7 +36,7 @@ from node.capabilities.state_backups.plan import (
 )
 from node.capabilities.volumes.backups.restic import Restic, ResticError, open_repository
 from node.commands import RecordBackup
-from node.config import VERSION
+from node.config import VERSION, Folders
 from node.installation.container import on_host
 from node.membership.local_identity import LocalIdentity
 from node.model import Host, RefusedError, State
@@ -85,6 +85,8 @@ class StateBackups:
     offload: Offload
     ask_keeper: Callable[[Host, bytes], Awaitable[bytes]]
     """Sends a request to a host's Kubernetes reconciler and returns the response; used for etcd snapshots."""
+    folders: Folders
+    """Corral's own folders, in which restic must not store or restore anything."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     _making: trio.Lock = field(default_factory=trio.Lock)
     """Serializes backups, since each holds several copies of the state in memory."""
@@ -187,7 +189,9 @@ class StateBackups:
             if schedule.environment_id is None:
                 await self.offload(_store_in_folder, schedule, header.cluster, name, data)
             else:
-                restic = open_repository(state, schedule.environment_id, self.identity.current.seal_private)
+                restic = await open_repository(
+                    state, schedule.environment_id, self.identity.current.seal_private, self.folders
+                )
                 await _store_in_repository(restic, schedule, header, name, data)
             size_bytes, problem = len(data), header.problem
         except (BackupError, ResticError, OSError, msgspec.MsgspecError) as error:

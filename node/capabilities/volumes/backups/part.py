@@ -17,15 +17,18 @@ import trio
 from msgspec.structs import replace
 
 from node.capabilities.volumes.backups.copying import VolumeTaskRun, kept_suffix
+from node.capabilities.volumes.backups.locations import check_folder
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.restic import VERIFIED_PARTS, ResticError, open_repository
 from node.capabilities.volumes.plan.backups import due_check, next_backup
 from node.commands import CreateVolumeTask, ReportVolumeTask
+from node.config import Folders
 from node.model import Host, RefusedError, VolumeTask, host_of_node
 from node.model.volume_backups import REPLACING
 from node.parts import Part
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
 from node.runtime.wakeup import Wakeup
+from node.state.resources.volumes import is_folder
 from node.state.tables.backup_repositories import repository_of
 from node.state.tables.volume_backups import MAX_MESSAGE_CHARS
 from protocol.ids import NodeId
@@ -54,6 +57,8 @@ class VolumeBackups:
     """Pauses or stops containers during a task. None if the host runs no Docker; all tasks then fail."""
     seal_private: bytes = field(repr=False)
     """This host's private key, needed to decrypt the repository's credentials."""
+    folders: Folders
+    """Corral's own folders, in which restic must not store or restore anything."""
     cache: Path
     """Restic's cache directory."""
     is_current: Callable[[], bool]
@@ -157,7 +162,9 @@ class VolumeBackups:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(give_way)
             try:
-                restic = open_repository(self.replica.state, task.environment_id, self.seal_private, self.cache)
+                restic = await open_repository(
+                    self.replica.state, task.environment_id, self.seal_private, self.folders, self.cache
+                )
                 part = 1 + (row.passed_checks if row else 0) % VERIFIED_PARTS
                 outcome = self._report(task, "done", await restic.verify(part))
             except (ResticError, OSError) as error:
@@ -178,7 +185,10 @@ class VolumeBackups:
         outcome, state = self._report(task, "failed", "it was canceled"), self.replica.state
         async with trio.open_nursery() as nursery:
             try:
-                restic = open_repository(state, task.environment_id, self.seal_private, self.cache)
+                restic = await open_repository(state, task.environment_id, self.seal_private, self.folders, self.cache)
+                for volume in task.volumes:
+                    if task.operation == "restore" and is_folder(volume.name):
+                        await self.offload(check_folder, volume.name, self.folders)
                 report_progress = partial(self._report_progress, task)
                 copy = VolumeTaskRun(
                     task, state, restic, self.engine, quiescer.files, quiescer, self.offload, report_progress

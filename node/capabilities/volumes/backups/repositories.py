@@ -16,6 +16,7 @@ from node.capabilities.volumes.backups.restic import (
     read_listing,
 )
 from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, uncommitted_backups
+from node.config import Folders
 from node.model import RefusedError, SealedSecret, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
@@ -74,6 +75,8 @@ class Repositories:
     cache: Path
     """Restic's cache directory."""
     offload: Offload
+    folders: Folders
+    """Corral's own folders, in which restic must not store or restore anything."""
     _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(MAX_CONCURRENT_QUERIES))
 
     @property
@@ -111,8 +114,10 @@ class Repositories:
         state, problem = self.state(), "restic is busy: try again"
         with trio.move_on_after(TIMEOUT):
             try:
-                restic = open_sealed_repository(state, request.location, request.secret, self.seal_private, self.cache)
                 async with self._limit:
+                    restic = await open_sealed_repository(
+                        state, request.location, request.secret, self.seal_private, self.folders, self.cache
+                    )
                     if request.may_create:
                         await restic.check(may_create=True)
                         return RepositoryResponse()

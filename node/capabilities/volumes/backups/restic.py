@@ -16,11 +16,15 @@ from signal import SIGINT
 import msgspec
 import trio
 
+from node.capabilities.volumes.backups.locations import check_address, check_folder
+from node.config import Folders
 from node.installation.container import on_host
 from node.model import SealedSecret, State
 from node.model.sealing import open_bytes, open_key
 from node.model.secret_purposes import repository_purpose
+from node.plan.internal_networks import admin_only_networks
 from node.runtime.processes import ProgramOutput, open_program
+from node.state.confinement import is_accepted
 from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
 from protocol.errors import AuthenticityError
 
@@ -67,6 +71,8 @@ class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     region: str = ""
     ssh_key: str = ""
     known_hosts: str = ""
+    is_by_member: bool = False
+    """Whether somebody other than an administrator has set the location, which then must not be an internal address."""
 
     def __repr__(self) -> str:
         return "RepositoryKeys(…)"
@@ -227,26 +233,47 @@ def _reason(errors: bytes) -> str:
     return "; ".join(dict.fromkeys(relevant[-4:]))[:MAX_REASON]
 
 
-def open_sealed_repository(
-    state: State, location: str, secret: SealedSecret | None, seal_private: bytes, cache: Path | None = None
+async def open_sealed_repository(
+    state: State,
+    location: str,
+    secret: SealedSecret | None,
+    seal_private: bytes,
+    own: Folders,
+    cache: Path | None = None,
 ) -> Restic:
     """Decrypt the credentials `secret`, and return a Restic for the repository at `location`.
 
     `seal_private` is this host's private key, and `cache` restic's cache directory. Raises ResticError if `secret` is
-    None or this host cannot decrypt it.
+    None or this host cannot decrypt it, if its environment is not accepted, or if the location is not allowed here.
     """
     if secret is None:
         raise ResticError("the password of the repository is lost: give it again with `node volume repository set`")
     if (key := state.environment_keys.get(secret.key_id)) is not None:
+        if (environment := state.environments.get(key.environment_id)) is None or not is_accepted(state, environment):
+            raise ResticError("no administrator has accepted this environment: add a host to it first")
         with suppress(AuthenticityError, msgspec.DecodeError):
             text = open_bytes(open_key(seal_private, key), secret, repository_purpose(location))
-            return Restic(location, msgspec.json.decode(text, type=RepositoryKeys), cache)
+            keys = msgspec.json.decode(text, type=RepositoryKeys)
+            await _check_allowed(state, location, keys, own)
+            return Restic(location, keys, cache)
     raise ResticError("this host cannot read the password of the repository: only the hosts of its environment can")
 
 
-def open_repository(state: State, environment_id: int, seal_private: bytes, cache: Path | None = None) -> Restic:
+async def _check_allowed(state: State, location: str, keys: RepositoryKeys, own: Folders) -> None:
+    try:
+        if location.startswith("/"):
+            await trio.to_thread.run_sync(check_folder, location, own, abandon_on_cancel=True)
+        elif keys.is_by_member:
+            await trio.to_thread.run_sync(check_address, location, admin_only_networks(state), abandon_on_cancel=True)
+    except (OSError, UnicodeError) as error:
+        raise ResticError(f"the location of the repository cannot be used: {error}") from None
+
+
+async def open_repository(
+    state: State, environment_id: int, seal_private: bytes, own: Folders, cache: Path | None = None
+) -> Restic:
     """Like `open_sealed_repository`, for an environment's backup repository; ResticError also if it has none."""
     row = repository_of(state, environment_id)
     if row is None:
         raise ResticError(NO_REPOSITORY)
-    return open_sealed_repository(state, row.location, row.secret, seal_private, cache)
+    return await open_sealed_repository(state, row.location, row.secret, seal_private, own, cache)

@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, admin_only_networks
+from node.capabilities.alerts.destination import DeliveryError, Destination
 from node.capabilities.alerts.sending import deliver
 from node.capabilities.orchestrators.kubernetes.layout import SERVICE_NETWORK
 from node.http.ssrf import is_internal
 from node.model import AlertFormat, AlertItem, AlertMessage, RefusedError
 from node.network.addresses import local_interfaces
+from node.plan.internal_networks import admin_only_networks
 from tests.fakes.alerts import MailServer, Webhook, serving
 from tests.fakes.replica import START, FakeReplica
 from tests.fakes.sealed import certificate

@@ -15,6 +15,7 @@ from node.capabilities.state_backups.part import StateBackups
 from node.capabilities.state_backups.plan import explain_state_backups
 from node.capabilities.state_backups.restore import open_backup
 from node.commands import MarkHostDown, RecordBackup, SealCaKey, SetSetting
+from node.config import Folders
 from node.membership.admission import seal_ca_key
 from node.membership.local_identity import LocalIdentity
 from node.model import DEFAULT_ENVIRONMENT_ID, ControlPlane, Host, Restore
@@ -53,7 +54,9 @@ class BackingUp:
     def _host(self, number: int) -> StateBackups:
         identity = replace(make_identity(), node=node_id(number), name=f"h{number}", seal_private=private_of(number))
         local = LocalIdentity(DataFolder(Path()), identity)
-        return StateBackups(local, self.replica, self, self.now_ms, Random(number), run_here, self.ask_keeper)
+        return StateBackups(
+            local, self.replica, self, self.now_ms, Random(number), run_here, self.ask_keeper, Folders()
+        )
 
     async def ask_keeper(self, host: Host, payload: bytes) -> bytes:
         raise OrchestratorError("it is gone")

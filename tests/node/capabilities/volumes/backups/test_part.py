@@ -25,9 +25,10 @@ from node.capabilities.volumes.backups.change_tracking import flush, mark_change
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
-from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic
+from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic, ResticError, open_repository
 from node.capabilities.volumes.backups.swapping import make_staging, swap_all
 from node.commands import Observation, RemoveHost, ReportContainers
+from node.config import Folders
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
@@ -90,8 +91,8 @@ class Site:
     async def daemon(self) -> AsyncIterator[None]:
         replica, cache, offload = self.replica, self.files.root / "cache", trio.to_thread.run_sync
         backups = VolumeBackups(
-            node_id(1), replica, self.engine, self.quiescer(), SEAL_PRIVATE, cache, lambda: not self.is_fenced,
-            replica.now_ms, Random(1), offload,
+            node_id(1), replica, self.engine, self.quiescer(), SEAL_PRIVATE, Folders(self.files.root / "lib/corral"),
+            cache, lambda: not self.is_fenced, replica.now_ms, Random(1), offload,
         )  # fmt: skip
         replica.listeners.append(lambda state, changes: backups.wakeup.set())
         async with trio.open_nursery() as nursery:
@@ -465,3 +466,18 @@ def test_no_restore_takes_a_mounted_disk_away_with_the_old_data(tmp_path: Path) 
         make_staging(tmp_path / "my", "a.0", 0)
     finally:
         subprocess.run(["umount", disk], check=True)
+
+
+@pytest.mark.parametrize("name", ["lib", "lib/corral", "lib/corral/state.db", "link/corral"])
+async def test_nothing_is_restored_in_or_above_the_folders_of_corral(site: Site, name: str) -> None:
+    (site.files.root / "link").symlink_to("lib")
+    folder = replace(DB, name=str(site.files.root / name), snapshot="a" * 64)
+    async with site.daemon():
+        assert "Corral's own" in (await site.does(operation="restore", volumes=(folder,))).message
+
+
+async def test_no_repository_is_opened_for_an_environment_that_is_not_accepted() -> None:
+    state = with_database().state
+    state = replace(state, hosts={}, environments={5: replace(state.environments[5], creator=99)})
+    with pytest.raises(ResticError, match="accepted"):
+        await open_repository(state, 5, SEAL_PRIVATE, Folders())
