@@ -178,7 +178,7 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     try:
         protection = txn.influences.protection(txn.feature_level) if command.is_restricted else None
         if protection is None and command.confinement is not None:
-            protection = txn.influences.host_protection(txn.feature_level)
+            protection = txn.influences.protection_for(command.confinement, txn.feature_level)
         done = HANDLERS[type(command)](txn, command)
         if (
             protection is not None

@@ -58,10 +58,12 @@ def needs_privileges(what: str, confinement: Confinement) -> str:
 
 
 def why_read_only(state: State, protection: Protection, confinement: Confinement, row: object) -> str | None:
-    """Return why a confined requester may not change or enter `row`, or None.  `protection` is that of hosts."""
+    """Return why a confined requester may not change or enter `row`, or None."""
     stack = state.stacks.get(confinement.stack_id or 0)
     if confinement.stack_id is not None and (stack is None or not _belongs_to(stack, row)):
-        return f"this key changes only the stack {stack.name if stack else 'for which it was made'}: use another key"
+        name = stack.name if stack else "for which it was made"
+        limits = "its services and its own secrets, but no backups, volumes or one-off containers"
+        return f"this key changes only the stack {name}, with {limits}: use another key"
     return protection.why_protected(state, row, "you", _advice(confinement))
 
 
@@ -86,7 +88,7 @@ def check_confined(
 ) -> None:
     """Raise RefusedError unless a confined requester may make the changes in `written`, given as (old, new) rows.
 
-    `state` includes the changes. `protection` is that of hosts from before them, as for `Protection.check`.
+    `state` includes the changes. `protection` is from before them, as for `Protection.check`.
     """
     for old, new in (pair for pair in written if not is_harmless(*pair)):
         if new is None and isinstance(old, m.VolumeTask):
@@ -100,6 +102,7 @@ def check_confined(
             raise RefusedError("Forbidden", needs_privileges(f"{found[0]} {found[1][:60]!a}", confinement), found[0])
         if confinement.stack_id is not None and isinstance(new, Service):
             _check_own_data(state, state.stacks[confinement.stack_id], old, new)
+            _check_own_traffic(state, protection, old, new)
 
 
 def _is_ordinary(old: Any, new: Any) -> bool:
@@ -132,6 +135,12 @@ def _check_own_data(state: State, stack: m.Stack, old: Service | None, new: Serv
         if not _is_named_after(stack, name) and not (field == "secrets" and _belongs_to(stack, secrets.get(name))):
             rule = f"a key for the stack {stack.name} adds only volumes and secrets called {stack.name}_…"
             raise RefusedError("Forbidden", f"{rule}: ask a member to add {name[:60]!a}", field)
+
+
+def _check_own_traffic(state: State, protection: Protection, old: Service | None, new: Service) -> None:
+    """Refuse load balancers, labels and ports that would get the private keys or the requests of other stacks."""
+    if found := next((each for each in protection.objections(state, [(old, new)]) if not each.is_backup), None):
+        raise RefusedError("Forbidden", f"a key for one stack gives no service {found.summary}: ask a member")
 
 
 def _data_of(row: Service) -> set[tuple[str, str]]:

@@ -442,6 +442,10 @@ class InfluenceGraph:
         """Return the assets that can influence anything with privileges on a host, or logins and templates."""
         return self._reachable_from(feature_level, _HOST)
 
+    def protection_for(self, confinement: m.Confinement, feature_level: int) -> Protection:
+        """Return the assets that a confined requester may only read.  A key for one stack gets at no private keys."""
+        return self.host_protection(feature_level) if confinement.stack_id is None else self.protection(feature_level)
+
     def _reachable_from(self, level: int, *roots: Asset) -> Protection:
         """Return the assets to which paths lead from `roots`; computed in time proportional to their number."""
         self._catch_up()
@@ -479,9 +483,9 @@ class ProtectionCache:
         """Return the assets that are read-only for restricted members in `state`."""
         return self._graph_of(state).protection(state.feature_level)
 
-    def host_protection_in(self, state: State) -> Protection:
+    def protection_for(self, confinement: m.Confinement, state: State) -> Protection:
         """Return the assets that are read-only for confined requesters in `state`."""
-        return self._graph_of(state).host_protection(state.feature_level)
+        return self._graph_of(state).protection_for(confinement, state.feature_level)
 
     def _graph_of(self, state: State) -> InfluenceGraph:
         for kind in GRAPH_TYPES:

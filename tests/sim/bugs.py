@@ -254,7 +254,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "what a confined member writes is not judged",
         "node.state.apply",
-        "protection = txn.influences.host_protection(txn.feature_level)",
+        "protection = txn.influences.protection_for(command.confinement, txn.feature_level)",
         "pass",
         ONLY_STATE,
     ),

@@ -19,7 +19,6 @@ from node.http.server.errors import ApiError
 from node.model import Container, Host, State, Table
 from node.peers.stream_messages import Attach, CopyFiles, ReachPort
 from node.plan import docker_access
-from node.state.confinement import why_read_only
 from node.state.tables.members import roles_in, strongest
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
@@ -233,7 +232,7 @@ def why_no_shell(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | 
     if (strongest(roles) or caller.role) == "restricted" and index.protection.why_read_only(state, row):
         return "it can influence a host now, or your role has become restricted: ask an owner or a member"
     confinement = confinement_of(caller, state, environment_id)
-    if confinement is not None and why_read_only(state, index.host_protection, confinement, row):
+    if confinement is not None and index.why_confined(confinement, row):
         return "it can influence a host, and you have no privileges on hosts: ask an administrator"
     return None
 

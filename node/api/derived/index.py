@@ -9,7 +9,8 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Any, TypeVar
 
-from node.model import TABLES, Container, Service, State, Table
+from node.model import TABLES, Confinement, Container, Service, State, Table
+from node.state.confinement import why_read_only
 from node.state.protection import Protection, ProtectionCache
 
 T = TypeVar("T")
@@ -52,6 +53,7 @@ class Index:
             rows = getattr(state, table)
             if table not in self._tables or self._tables[table].rows is not rows:
                 self._tables[table] = _TableIndex(rows)
+        self._protections: dict[Confinement, Protection] = {}
         self._watch: ProtectionCache = ProtectionCache() if other is None else other._watch
         self._running: dict[tuple[Any, ...], Generator[None, None, Any]] = {}
         self._found: dict[tuple[Any, ...], Any] = {}
@@ -100,10 +102,11 @@ class Index:
         """The rows that members with the role `restricted` may not change, because these rows can influence a host."""
         return self._watch.protection_in(self.state)
 
-    @cached_property
-    def host_protection(self) -> Protection:
-        """The rows that requesters without privileges on hosts may not change."""
-        return self._watch.host_protection_in(self.state)
+    def why_confined(self, confinement: Confinement, row: object) -> str | None:
+        """Return why a requester with this confinement may only read `row`, or None."""
+        if confinement not in self._protections:
+            self._protections[confinement] = self._watch.protection_for(confinement, self.state)
+        return why_read_only(self.state, self._protections[confinement], confinement, row)
 
     @property
     def containers_of_service(self) -> Mapping[int, Sequence[Container]]:

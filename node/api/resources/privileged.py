@@ -10,7 +10,7 @@ from typing import Any
 from node.api.calls.call import Call
 from node.auth.access import confinement_of
 from node.model import Environment
-from node.state.confinement import needs_privileges, why_read_only
+from node.state.confinement import needs_privileges
 
 _ORDINARY: Mapping[str, tuple[str, ...]] = {
     "backupRepository": ("check", "snapshots", "update", "volumes"),
@@ -35,4 +35,4 @@ def why_confined(call: Call, type_id: str, operation: str, row: Any = None) -> s
         return None
     if operation not in _ORDINARY.get(type_id, (operation,)):
         return needs_privileges(f"the operation {operation} of a {type_id}", confinement)
-    return None if row is None else why_read_only(call.state, call.index.host_protection, confinement, row)
+    return None if row is None else call.index.why_confined(confinement, row)

@@ -145,3 +145,13 @@ async def test_webhook_has_the_current_rights_of_its_creator(
     demote(site, role)
     site.world.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=has_switch))
     assert [(await Client(site.world.replica).post(url)).status for url in urls] == wanted
+
+
+async def test_key_for_a_stack_gets_neither_private_keys_nor_the_requests_of_others(site: Site) -> None:
+    edge = await site.world.root.make(f"{INSIDE}/environments", {"name": "edge"})
+    balancer = {"name": "lb", "portRules": [{"sourcePort": 80, "targetPort": 80, "selector": "app=bank"}]}
+    await site.world.root.make(f"{INSIDE}/loadbalancerservices", {**balancer, "environmentId": edge["id"]})
+    await use_new_key(site, stackId=(own := site.made["stack free"]["id"]))
+    labelled = {"name": "thief", "launchConfig": {**PLAIN, "labels": {"app": "bank"}}}
+    for what, body in (("loadbalancerservices", {"name": "lb"}), ("services", labelled)):
+        assert (await site.ask("POST", what, {**body, "environmentId": own})).status == 403
