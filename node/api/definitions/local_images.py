@@ -16,14 +16,16 @@ from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.api.definitions.streams import HOLDER, SocketAccess, holder_of
+from node.api.derived.index import Index
 from node.auth.access import confinement_of, effective_role
 from node.capabilities.images.plan import find_image_users
 from node.http.server.errors import ApiError
-from node.model import Environment, Host, State
-from node.model.local_images import MAX_NAME, BuildOptions, is_image_name
+from node.model import Confinement, Container, Environment, Host, Service
+from node.model.local_images import COPY, MAX_NAME, PREFIX, BuildOptions, is_image_name
 from node.peers.stream_messages import AddImage, RemoveImage
 from node.ports import EngineError
 from node.runtime.slices import in_slices
+from node.state.protection import launches_in
 
 IMAGE = "image"
 """The name of the ticket claim that holds the host and the build or push request."""
@@ -127,9 +129,25 @@ async def _remove(call: Call, row: Host, data: Input) -> ImageList:
     return await _list(call, row.environment_id, [row])
 
 
+def _why_name_reserved(index: Index, confinement: Confinement, environment_id: int, name: str) -> str | None:
+    """Return why a confined caller may not add a build called `name`: `compose up` takes a name's newest build."""
+    if name == COPY:
+        return f"the name {COPY} is reserved: choose another one"
+    alone = (row for row in index.state.containers.values() if row.service_id is None)
+    rows: list[Service | Container] = [*index.state.services.values(), *alone]
+    for row in (row for row in rows if row.environment_id == environment_id and row.removed is None):
+        is_user = any(each.image.startswith(f"{PREFIX}{name}:") for each in launches_in(row))
+        if is_user and index.why_confined(confinement, row):
+            return "a service that you may not change runs an image of this name: choose another one"
+    return None
+
+
 def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> SocketAccess:
     if not is_image_name(name):
         raise ApiError("InvalidFormat", "a name has lower-case letters and digits, such as shop-web", field="name")
+    confinement = call.confinement
+    if confinement and (why := _why_name_reserved(call.index, confinement, row.environment_id, name)):
+        raise ApiError("Forbidden", why, field="name")
     claim = {"hostId": row.id, "request": msgspec.to_builtins(AddImage(name, build))}
     return SocketAccess("imagesocket/", {IMAGE: claim}, longest="args", environment_id=row.environment_id)
 
@@ -149,19 +167,21 @@ def _build(call: Call, row: Host, data: Input) -> SocketAccess:
         raise ApiError("InvalidFormat", str(error)) from None
 
 
-def why_no_build(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
+def why_no_build(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | None:
     """Return why the holder of a ticket may no longer build or push images, or None if that is still allowed.
 
-    `claims` are the ticket's claims.  The holder's role is looked up again in `state`, because it may have changed
+    `claims` are the ticket's claims.  The holder's rights are looked up again, because they may have changed
     since the ticket was issued.
     """
+    state, request = index.state, msgspec.convert(claims[IMAGE]["request"], AddImage)
     caller, environment_id = holder_of(state, claims, now_ms), claims[HOLDER]["environmentId"]
     if effective_role(caller, state, environment_id) not in ("owner", "member"):
         return "only owners and members build and push images"
-    build = msgspec.to_builtins(msgspec.convert(claims[IMAGE]["request"], AddImage).build)
-    if build and _privileged_option(build) and confinement_of(caller, state, environment_id):
+    if (confinement := confinement_of(caller, state, environment_id)) is None:
+        return None
+    if _privileged_option(msgspec.to_builtins(request.build) or {}):
         return "this build needs privileges on hosts, which you no longer have"
-    return None
+    return _why_name_reserved(index, confinement, environment_id, request.name)
 
 
 LIST_IMAGES = Action("images", _STATES, output="imageList", answer=_of_environment, status=200)

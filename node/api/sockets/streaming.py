@@ -115,7 +115,7 @@ class _StreamHandlers:
                 state, now_ms = self._replica.state, call.now + int((trio.current_time() - began) * 1000)
                 claims = call.ticket or {}
                 why = why_access_lost(state, claims, now_ms) or (
-                    why_no_build(state, claims, now_ms) if IMAGE in claims else None
+                    why_no_build(Index(state, call.index), claims, now_ms) if IMAGE in claims else None
                 )
                 return why or (why_no_shell(Index(state, call.index), claims, now_ms) if EXEC in claims else None)
 

@@ -22,6 +22,7 @@ from node.compose.plan import needed_by
 from node.compose.project import ComposeBuild, with_launches
 from node.model import LaunchConfig
 from node.model.local_images import PREFIX, local_reference
+from node.state.rules.privileges import host_privileges
 from node.state.units import launches_of
 
 BuildPolicy = Literal["nothing", "missing", "all"]
@@ -58,12 +59,16 @@ def resolve_built_images(
     wanted = {launch.image for each in configs for launch in launches_of(each.launch, each.sidekicks)}
     inventory, references = ImageInventory.ask(deployment.stack.session), {}
     running = sorted(image for row in deployment.stack.services.values() for image in images_of(row))
+    units = (launches_of(each.config.launch, each.config.sidekicks) for each in project.services.values())
+    is_privileged = any(any(host_privileges(launch)) for unit in units for launch in unit)
     for image, build in project.builds.items():
         in_use = next((each for each in running if each.startswith(f"{PREFIX}{build.name}:")), None)
         known = (inventory.newest(build.name) or {}).get("image")
         if in_use and len(inventory.architectures) < len(inventory.hosts) and not _is_listed(inventory, in_use):
             known = in_use  # The hosts that have it are unreachable, and the others' builds may be older.
-        if image in wanted and policy != "nothing" and (policy == "all" or build.is_always or not known):
+        # Until a privileged stack uses a name, any member can push an image under it.
+        is_missing = not known or (is_privileged and not in_use)
+        if image in wanted and policy != "nothing" and (policy == "all" or build.is_always or is_missing):
             options = msgspec.structs.replace(build.options, **dict.fromkeys(flags, True))
             known = built[build.name] = _build(deployment, inventory, replace(build, options=options))
         references[image] = known or local_reference(build.name)

@@ -24,7 +24,7 @@ from node.plan.leader.builder import finish
 from tests.fakes.replica import ME
 from tests.fakes.sealed import FixedRepository
 from tests.fakes.states import admit, done, found
-from tests.node.api.client import KEYS
+from tests.node.api.client import KEYS, make_service
 from tests.node.api.test_privileges import called
 from tests.node.api.test_restricted import ATTACKS, INSIDE, PLAIN, SHELL, VALUE, Attacker, Site, guarded, upgrade
 from tests.node.api.test_rights import changes
@@ -106,6 +106,16 @@ async def test_owner_grants_itself_nothing_through_the_environment(site: Site, b
     assert (await site.ask("PUT", INSIDE, {**shown, "description": "sent back whole"})).status == 200
 
 
+@pytest.mark.parametrize("action", ["buildimage", "loadimage"])
+async def test_image_of_a_protected_service_gets_no_newer_build(site: Site, action: str) -> None:
+    replica, built = site.world.replica, {"imageUuid": f"docker:corral.internal/ops-agent:{'a' * 12}"}
+    early = (await site.ask("POST", f"{HOST}?{action}", {"name": "ops-agent"})).body["token"]
+    await make_service(site.world.root, site.made["stack ops"], "built", launchConfig=built)
+    assert why_no_build(Index(replica.state), tickets.read(KEYS, early, replica.now) or {}, replica.now)
+    for name, status in (("ops-agent", 403), ("copies/by-id", 403), ("ops", 200)):
+        assert (await site.ask("POST", f"{HOST}?{action}", {"name": name})).status == status
+
+
 async def test_only_administrators_decide_about_votes(site: Site) -> None:
     site.world.replica.apply(ON)
     assert (await site.ask("PUT", HOST, {"labels": {"corral.vote": "yes"}})).status == 403
@@ -144,7 +154,7 @@ async def test_open_connections_end_with_the_switch(site: Site) -> None:
     shell, build = [tickets.read(KEYS, (await site.ask("POST", *each)).body["token"], replica.now) for each in asked]
     for is_refused in (False, True):
         assert bool(why_no_shell(Index(replica.state), shell or {}, replica.now)) == is_refused
-        assert bool(why_no_build(replica.state, build or {}, replica.now)) == is_refused
+        assert bool(why_no_build(Index(replica.state), build or {}, replica.now)) == is_refused
         replica.apply(OFF)
 
 
