@@ -19,6 +19,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
+from node.api.definitions.keys import why_no_delegation
 from node.api.definitions.projects import PROJECT
 from node.commands import (
     AnyCommand,
@@ -173,6 +174,8 @@ def _may_see_password(call: Call, row: Password) -> bool:
 
 def _check_may_add_login(call: Call, account_id: int) -> None:
     """Refuse non-administrators if a new login could take a provider user's name, or bypass the second factor."""
+    if (why := why_no_delegation(call, "logins")) is not None:
+        raise ApiError("Forbidden", why)
     is_guarded = active_provider(call.state) is not None or factor_of(call.state, account_id) is not None
     if is_guarded and call.caller.kind != "admin":
         raise ApiError("Forbidden", "with a login provider or a second factor, only an administrator adds a login")

@@ -212,6 +212,8 @@ async def _open_tokens(call: Call, text: str | None) -> None:
 
 
 def _create_token(call: Call, data: Input) -> Creation:
+    if (why := why_no_delegation(call, "join tokens")) is not None:
+        raise ApiError("Forbidden", why)
     environment_id = environment_for_new(call) if data.get("accountId") is None else int(data["accountId"])
     token = new_join_token(format_id("project", environment_id) or "", ca_digest(call), call.rng)
     command = CreateToken(

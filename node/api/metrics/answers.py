@@ -61,7 +61,9 @@ class MetricsHandler:
         """Return the caller's environment, or None for an administrator."""
         state = self._node.replica.state
         caller = authenticate_caller(
-            Credentials(request.header("authorization"), request.is_local, is_for_metrics=True), state
+            Credentials(request.header("authorization"), request.is_local, is_for_metrics=True),
+            state,
+            now_ms=self._node.now_ms(),
         )
         if caller.kind == "anonymous":
             why = f"this needs an API key, as basic authentication or as the bearer token ACCESS:SECRET; {_KEY_HINT}"

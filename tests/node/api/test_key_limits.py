@@ -88,7 +88,15 @@ async def test_key_expires_and_leaves_nothing_that_lasts_longer(site: Site, auto
     for what in ("apikeys", "webhooks"):
         assert (await site.ask("POST", what, {"environmentId": site.made["stack free"]["id"]})).status == 403
     site.world.replica.now += 1000
+    assert (await site.ask("GET", "/metrics/hosts")).status == 401
     assert await statuses(site) == BY_ROLE[None]
+
+
+@pytest.mark.parametrize("what", ["apikeys", "passwords", "registrationtokens"])
+async def test_expiring_key_of_an_account_makes_no_other_credentials(site: Site, what: str) -> None:
+    site.role = "admin"
+    await use_new_key(site, expires=site.world.replica.now + 1000)
+    assert (await site.ask("POST", what, {})).status == 403
 
 
 async def test_limit_that_would_not_hold_is_refused(site: Site) -> None:
