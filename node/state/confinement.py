@@ -26,11 +26,6 @@ _ORDINARY_TYPES = (
     m.Registry, m.RegistryCredential, m.SecondFactor, m.Secret, Service, m.Stack, m.VolumeTask,
 )  # fmt: skip
 """The types of rows that confined requesters may write."""
-_ORDINARY_FIELDS: dict[type, tuple[str, ...]] = {
-    m.BackupRepository: ("backup", "backup_changed_at"),
-    m.Host: ("volumes", "anonymous_volumes", "outdated_volumes"),
-}
-"""The fields that confined requesters may change in rows of other types."""
 
 
 def is_accepted(state: State, environment: Environment) -> bool:
@@ -106,10 +101,9 @@ def check_confined(
 
 
 def _is_ordinary(old: Any, new: Any) -> bool:
-    if isinstance(old or new, _ORDINARY_TYPES):
-        return True
-    fields = _ORDINARY_FIELDS.get(type(old), ())
-    return new is not None and old == replace(new, **{name: getattr(old, name) for name in fields})
+    if isinstance(old, m.Host) and new is not None:  # The removal of a volume forgets that it was outdated.
+        return is_harmless(old, replace(new, outdated_volumes=old.outdated_volumes))
+    return isinstance(old or new, _ORDINARY_TYPES)
 
 
 def _find_privilege(row: object) -> tuple[str, str] | None:

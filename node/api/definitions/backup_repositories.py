@@ -90,9 +90,9 @@ def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> Any
 
 
 async def _snapshots(call: Call, row: BackupRepository, data: Input) -> SnapshotList:
-    return SnapshotList(
-        await call.node.repositories.list_snapshots(row.location, row.secret, volume=data.get("volume") or "")
-    )
+    found = await call.node.repositories.list_snapshots(row.location, row.secret, volume=data.get("volume") or "")
+    own, sees_all = call.state.environments[row.environment_id].uuid, call.confinement is None
+    return SnapshotList([each for each in found if sees_all or each.environment == own])
 
 
 async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:

@@ -13,7 +13,7 @@ from node.model import Environment
 from node.state.confinement import needs_privileges
 
 _ORDINARY: Mapping[str, tuple[str, ...]] = {
-    "backupRepository": ("check", "snapshots", "update", "volumes"),
+    "backupRepository": ("check", "snapshots", "volumes"),
     "composeProject": (),
     "host": ("removeimage",),
     "project": ("activate", "changemember", "deactivate", "remove", "setmembers", "update"),

@@ -62,6 +62,7 @@ WAYS_TO_A_HOST: tuple[tuple[str, str, Any], ...] = (
     ("POST", f"{HOST}?evacuate", None),
     ("POST", f"{HOST}?buildimage", {"name": "web", "network": "host"}),
     ("POST", f"{HOST}?buildimage", {"name": "web", "remote": "http://127.0.0.1:2375/"}),
+    ("PUT", f"{INSIDE}/backuprepositories/1br1", {"backup": {"every": "1m", "keep": "1", "mode": "stopped"}}),
     ("POST", "backuprepositories", {"location": "/srv/backups", "password": "secret"}),
     ("POST", "volumetasks", {"operation": "backup", "hostId": "1h1", "volumes": ["/opt"]}),
     ("POST", "volumetasks", {"operation": "backup", "hostId": "1h1", "volumes": ["alone"], "command": "reboot"}),
@@ -81,10 +82,9 @@ async def test_way_to_a_host_needs_the_switch(site: Site, role: str, method: str
 
 async def test_members_deploy_build_publish_and_back_up_without_the_switch(site: Site) -> None:
     site.role, inside = "member", {"environmentId": site.made["stack free"]["id"]}
-    repository = (await site.ask("GET", "backuprepositories")).data[0]["links"]["self"]
     for method, what, body in (
         ("POST", "volumetasks", {"operation": "backup", "hostId": "1h1", "volumes": ["mine"], "command": "sync"}),
-        ("PUT", repository, {"backup": {"every": "1d"}}),
+        ("PUT", "mine", {"backup": {"every": "1d"}}),
         ("PUT", "mine", {"domains": ["shop.example.com:80"]}),
         ("POST", "mine?upgrade", upgrade({"dataVolumes": ["mine:/mine"], "ports": ["8000:80"]})),
         ("POST", "loadbalancerservices", {**inside, "name": "front", "launchConfig": {"ports": ["81:80"]}}),
@@ -135,6 +135,8 @@ async def test_volume_is_restored_only_from_its_own_snapshots(
     repository.snapshots = [VolumeSnapshot(id="a" * 64, time=1, volume=volume, host="h1", environment=uuid, mode="")]
     body = {"operation": "restore", "hostId": "1h1", "volumes": ["mine"], "snapshots": {"mine": "a" * 8}}
     assert (await site.ask("POST", "volumetasks", body)).status == status
+    listed = await site.ask("POST", f"{INSIDE}/backuprepositories/1br1?snapshots", {})
+    assert bool(listed.body["snapshots"]) == (environment == 5)
 
 
 def test_state_refuses_what_the_api_might_let_through(site: Site) -> None:
