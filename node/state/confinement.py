@@ -26,6 +26,12 @@ _ORDINARY_TYPES = (
     m.Registry, m.RegistryCredential, m.SecondFactor, m.Secret, Service, m.Stack, m.VolumeTask,
 )  # fmt: skip
 """The types of rows that confined requesters may write."""
+_ALTERNATIVES = {
+    "dataVolumes": "use a named volume or a secret (for the time zone, the variable TZ), or ",
+    "logConfig": "name the driver json-file or local, or ",
+    "networkMode": "publish ports instead, or ",
+}
+"""How to do without a privilege, by API field."""
 
 
 def is_accepted(state: State, environment: Environment) -> bool:
@@ -47,9 +53,9 @@ def _advice(confinement: Confinement) -> str:
     return "ask an administrator to do this, or to run `node env update ENVIRONMENT --host-privileges`"
 
 
-def needs_privileges(what: str, confinement: Confinement) -> str:
+def needs_privileges(what: str, confinement: Confinement, alternative: str = "") -> str:
     """Return the message that refuses `what`, such as "changing a host", to a confined requester."""
-    return f"{what} needs privileges on hosts, which you do not have here: {_advice(confinement)}"
+    return f"{what} needs privileges on hosts, which you do not have here: {alternative}{_advice(confinement)}"
 
 
 def why_read_only(state: State, protection: Protection, confinement: Confinement, row: object) -> str | None:
@@ -94,7 +100,9 @@ def check_confined(
         if not _is_ordinary(old, new):
             raise RefusedError("Forbidden", needs_privileges(f"changing {m.TABLE_OF[type(old or new)]}", confinement))
         if found := _find_privilege(new):
-            raise RefusedError("Forbidden", needs_privileges(f"{found[0]} {found[1][:60]!a}", confinement), found[0])
+            field, value = found
+            message = needs_privileges(f"{field} {value[:60]!a}", confinement, _ALTERNATIVES.get(field, ""))
+            raise RefusedError("Forbidden", message, field)
         if confinement.stack_id is not None and isinstance(new, Service):
             _check_own_data(state, state.stacks[confinement.stack_id], old, new)
             _check_own_traffic(state, protection, old, new)

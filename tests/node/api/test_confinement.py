@@ -80,6 +80,11 @@ async def test_way_to_a_host_needs_the_switch(site: Site, role: str, method: str
     assert (await site.ask(method, what, body)).status != 403
 
 
+async def test_refusal_first_advises_a_way_without_privileges(site: Site) -> None:
+    answer = await site.ask("POST", "containers", {**PLAIN, "dataVolumes": ["/srv/data:/data"]})
+    assert ": use a named volume" in answer.body["detail"]
+
+
 async def test_members_deploy_build_publish_and_back_up_without_the_switch(site: Site) -> None:
     site.role, inside = "member", {"environmentId": site.made["stack free"]["id"]}
     for method, what, body in (
