@@ -114,7 +114,8 @@ def _stop_daemon(space: Space, program: str) -> None:
     running = _daemon_pids(space, program)
     for pid in running:
         procs.send(pid, signal.SIGTERM)
-    if not procs.wait_until(lambda: not any(map(procs.is_alive, running)), timeout=60, step=0.05):
+    # As long as systemd waits. Docker first waits for its containers, and the shop's database gets a minute.
+    if not procs.wait_until(lambda: not any(map(procs.is_alive, running)), timeout=90, step=0.05):
         raise LabError(f"{space.host}: {program} does not stop; scripts/lab kill {space.host} ends it")
 
 
