@@ -14,7 +14,7 @@ from node.auth.providers.provider import LoginRefused, Provider, ProviderError, 
 from node.model import ADMIN_ACCOUNT_ID, Account, ExternalIdentity, State
 from node.state.site_access import ACCOUNT_TYPE, active_provider, identity_key, is_type_of
 from node.state.tables.login_providers import MAX_TEXT
-from node.state.tables.members import all_accounts, find_account
+from node.state.tables.members import all_accounts, find_account, is_member
 
 MAX_FOUND = 100
 """The most identities in one answer to a search."""
@@ -59,8 +59,13 @@ def identities_of(state: State, account: Account) -> list[ExternalIdentity]:
     return [_of_account(state, account), *(() if external is None else (external.identity, *external.groups))]
 
 
+def _may_look_up(call: Call) -> bool:
+    """Whether the caller may learn of other people, which an account without any role may not."""
+    return call.caller.kind != "user" or is_member(call.state, call.caller.account_id or 0)
+
+
 def _search_text(call: Call) -> str:
-    return call.query.get("name") or call.query.get("all") or ""
+    return (call.query.get("name") or call.query.get("all") or "") if _may_look_up(call) else ""
 
 
 async def _search_provider(call: Call, identity_id: str | None) -> None:
@@ -68,6 +73,8 @@ async def _search_provider(call: Call, identity_id: str | None) -> None:
     row, text = active_provider(call.state), identity_id or _search_text(call)
     type_, _, external_id = text.partition(":")
     if row is None or not 0 < len(text) <= 2 * MAX_TEXT or call.caller.kind not in ("admin", "user"):
+        return
+    if not _may_look_up(call):
         return
     if identity_id is not None and (not is_type_of(row.kind, type_) or _find(call, text) is not None):
         return
@@ -128,6 +135,8 @@ def _rows(call: Call) -> Sequence[ExternalIdentity]:
 
 def _find(call: Call, text: str) -> ExternalIdentity | None:
     kind, _, external_id = text.partition(":")
+    if not _may_look_up(call):
+        return next((row for row in _rows(call) if identity_key(row) == (kind, external_id)), None)
     if kind != ACCOUNT_TYPE:
         return next(
             (

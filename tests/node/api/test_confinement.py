@@ -195,6 +195,14 @@ async def test_only_administrators_create_environments_unless_a_setting_says_oth
     assert (await site.ask("POST", "projects", {"name": "mine"})).body["allowHostPrivileges"] is False
 
 
+async def test_account_without_a_role_learns_of_no_other_person(site: Site) -> None:
+    site.role = "user"
+    site.world.replica.apply(c.SetMembers(environment_id=5, members=()))
+    assert [row["name"] for row in (await site.ask("GET", "identities")).data] == ["member"]
+    assert "owner" not in str((await called(site.world, "user").client.get("/v1/identities?name=own")).data)
+    assert (await site.ask("GET", "/v1/identities/rancher_id:1a1")).status == 404
+
+
 async def test_environment_of_a_user_has_no_problems_until_it_gets_a_host(site: Site) -> None:
     replica, user = site.world.replica, called(site.world, "user").client
     replica.apply(c.SetSetting(name="environment.creators", value="users"))
