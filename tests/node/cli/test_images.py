@@ -44,6 +44,12 @@ def test_up_builds_what_is_missing_and_only_that(typed: Typed, served: Served) -
     assert "Building" not in typed("compose", "up", "-d").err
 
 
+def test_first_image_of_a_privileged_stack_is_built_even_if_one_has_its_name(typed: Typed) -> None:
+    Path("agent.yaml").write_text("services: {web: {build: ., privileged: true}}")
+    assert typed("compose", "build").code == 0
+    assert ["Building" in typed("compose", "-f", "agent.yaml", "up", "-d").err for _ in range(2)] == [True, False]
+
+
 def test_only_a_changed_build_is_upgraded_to_and_prune_keeps_the_way_back(typed: Typed, served: Served) -> None:
     typed("compose", "up", "-d")
     first = images(served)
