@@ -89,7 +89,8 @@ def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
         if move["why"]:
             session.note(f"{_volume_names(move)} stays on {names[move['hostId']]}: {clean(move['why'])}")
             continue
-        size, target = render_size(move["sizeBytes"]) or "size unknown", names[move["toHostId"]]
+        size = "size unknown" if move["sizeBytes"] is None else render_size(move["sizeBytes"])
+        target = names[move["toHostId"]]
         session.note(f"{_volume_names(move)} ({size}) moves from {names[move['hostId']]} to {target}")
         if move["containers"]:
             session.note(f"  with {clean(', '.join(move['containers']))}")
