@@ -75,6 +75,7 @@ async def test_door_that_was_closed_opens_again(dial: Dial) -> None:
 
 async def test_person_without_an_environment_gets_one_at_the_first_login(dial: Dial) -> None:
     admin = await closed(dial)
+    await admin.ask("POST", "settings", {"name": "environment.creators", "value": "users"})
     await admin.add_account("alice", "pw of alice")
     alice = await browser(dial, "alice", "pw of alice")
     assert alice.project["name"] == "alice-Default"
@@ -94,6 +95,7 @@ async def test_member_works_in_the_environment_that_an_owner_lets_them_into(dial
 
 async def test_preferences_are_each_person_s_own_and_last(dial: Dial) -> None:
     admin = await closed(dial)
+    await admin.ask("POST", "settings", {"name": "environment.creators", "value": "users"})
     await admin.add_account("alice", "pw of alice")
     alice = await browser(dial, "alice", "pw of alice")
     await admin.prefer("theme", "ui-light")

@@ -108,7 +108,7 @@ def test_command_line_logs_in_at_another_node_than_the_one_that_closed_the_door(
     typed("ctx", "add", "two", "--url", second.url)
     typed("host", "ls", "--context", "two", code=1)
     typed("login", "alice", "--password-stdin", "--context", "two", password="secret of alice")
-    assert "alice-Default" in typed("env", "ls", "--context", "two")
+    assert "a member of no environment" in typed("env", "ls", "--context", "two")
     typed("logout", "--context", "two")
     typed("env", "ls", "--context", "two", code=1)
     typed("access-control", "disable", "--yes", *root)

@@ -24,6 +24,7 @@ def test_plain_account_brings_in_no_machine_and_tokens_end_with_makers_and_envir
         assert answer.status < 300, answer.body
         return answer.body
 
+    make("/v1/settings", {"name": "environment.creators", "value": "users"})
     accounts = {}
     for login, kind in (("ann", "user"), ("bob", "admin")):
         accounts[login] = make("/v1/accounts", {"kind": kind, "name": login})["id"]

@@ -48,6 +48,8 @@ def _find(session: ApiSession, text: str) -> NamedRow:
 def ls(session: ApiSession) -> None:
     """List environments; * marks the one that commands work in."""
     rows = session.environments
+    if not rows:
+        session.note("you are a member of no environment: ask an administrator to add you to one")
     current = session.environment["id"] if rows else None
     columns = [
         Column("ID", lambda row: row["id"]),

@@ -84,6 +84,8 @@ def test_session_that_is_over_says_so_and_is_forgotten_by_logout(people: People,
 
 
 def test_who_is_no_administrator_is_told_whom_to_ask_for_a_join_token(people: People, config: Path) -> None:
+    log_in(people, "root", config)
+    people("setting", "set", "environment.creators", "users")
     log_in(people, "alice", config)
     for words in (("create",), ("create", "--expires", "1h"), ("ls",), ("rotate",)):
         assert "ask one to add the host" in people("token", *words, code=1)
@@ -198,6 +200,8 @@ def test_name_that_a_person_has_chosen_gives_no_role(people: People, served: Ser
 
 
 def test_owner_who_is_no_administrator_manages_members(people: People, config: Path) -> None:
+    log_in(people, "root", config)
+    people("setting", "set", "environment.creators", "users")
     log_in(people, "alice", config)
     people("env", "add-member", "alice-Default", "root", "--role", "readonly")
     assert "root" in people("env", "members", "alice-Default")

@@ -25,6 +25,7 @@ OLD = "{current-context: old, users: [{name: old, user: {token: $a, since: 2020-
 
 def choose(served: Served, typed: Typed, name: str) -> tuple[str, ...]:
     """Return the options of an environment's key, over plain HTTP."""
+    assert typed("env", "update", "Default", "--host-privileges", "--yes").code == 0
     assert typed("env", "update", "Default", "--orchestration", name).code == 0
     served.do(
         served.replica.apply, ReportOrchestrator(node=ME, status=OrchestratorStatus(phase="ready", serves_api=True))

@@ -72,4 +72,4 @@ def test_login_waits_for_the_approval_of_the_address_that_it_prints(
 
     monkeypatch.setattr("time.sleep", approve)
     assert "as alice" in people("login", "--browser")
-    assert "alice-Default" in people("env", "ls")
+    assert "a member of no environment" in people("env", "ls")

@@ -106,6 +106,7 @@ async def test_setting_takes_the_socket_away_from_everybody_at_once() -> None:
 @pytest.mark.tier(2)
 async def test_owner_who_is_none_any_more_is_hung_up_on() -> None:
     replica, admin = await enabled()
+    replica.apply(ALLOW_HOST_PRIVILEGES)
     admit_here(replica)
     access = (await ask(await member(replica, admin, "alice", "owner"))).body
     async with connected(replica, access) as peer:

@@ -270,6 +270,7 @@ async def test_open_websocket_ends_with_the_rights_of_who_opened_it(scene: Scene
 
 @pytest.mark.parametrize("last", ["role", "privileges"])
 async def test_open_shell_ends_when_its_container_becomes_read_only(scene: Scene, last: str) -> None:
+    scene.replica.apply(states.ALLOW_HOST_PRIVILEGES)
     await scene.client.make("/v1/localauthconfig", ENABLE)
     root = await logged_in(scene.replica, "root", "secret of root")
     alice = await member(scene.replica, root, "alice", "restricted" if last == "privileges" else "member")
