@@ -27,7 +27,7 @@ class Twins:
 
     def holds_back(self, row: Container) -> tuple[bool, str | None]:
         """Return whether a container must not start yet, and the error to report unless the wait is momentary."""
-        if self._state.feature_level < 5 or row.uuid in self._running or not _is_wanted(row):
+        if row.uuid in self._running or not _is_wanted(row):
             return False, None
         is_undecided = False
         for other, name in self._similar_writers(row):

@@ -126,9 +126,13 @@ def test_one_off_containers_may_run_the_same_client(command: tuple[str] | None, 
         ({}, SHARED, {}),
         (SHARED, {}, {}),
         ({}, {}, {"scale": 2}),
-        ({}, {}, {"feature_level": 4}),
     ],
 )
 def test_others_share_a_volume(first: dict[str, Any], second: dict[str, Any], options: dict[str, int]) -> None:
     state = pair(first, second, **options)
     assert started(state, *created(state)) == list(state.containers)
+
+
+def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None:
+    state = pair({}, {}, feature_level=4)
+    assert started(state, *created(state)) == [1]
