@@ -4,6 +4,8 @@ A stack is a named group of services. A link makes another service reachable und
 default settings for rolling upgrades. `routes` are keyed by the name of a load balancer service.
 """
 
+from typing import Annotated
+
 import msgspec
 
 from node.commands.command import Command
@@ -19,6 +21,7 @@ from node.model import (
     UsualPace,
     WantedLink,
 )
+from node.model.features import Since
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
 """The links of each service, by its name, as (alias, target) pairs.
@@ -84,6 +87,7 @@ class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     description: str | None = None
     variables: dict[str, str] | None = None
     """The values for `${NAME}` in the stack's compose files."""
+    is_isolated: Annotated[bool | None, Since(5)] = None
 
 
 class RemoveStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

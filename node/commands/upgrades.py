@@ -4,11 +4,12 @@ A stack is a group of services. A launch config holds a container's settings. Si
 containers. Arrows show the states that the service goes through.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from node.commands.command import Command
 from node.commands.services import StackLinks, StackRoutes, StackSecret, StackService, UpdateService
 from node.model import ImageBuild, LaunchConfig, Sidekick, StackFiles
+from node.model.features import Since
 from node.model.upgrades import UpgradePace
 
 UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupgrade"]
@@ -121,6 +122,8 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     routes: dict[str, StackRoutes] = {}
     """The routing rules of each load balancer, by service name."""
     secrets: tuple[StackSecret, ...] = ()
+    is_isolated: Annotated[bool | None, Since(5)] = None
+    """None leaves the isolation of the stack as it is."""
 
 
 class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -36,6 +36,8 @@ class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=T
     environment_id: int
     name: str
     description: str | None = None
+    is_isolated: Annotated[bool, Since(5)] = False
+    """Whether the stack's containers accept connections only from their peers (node.plan.host.isolation)."""
 
 
 class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -93,6 +95,17 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     ports: tuple[str, ...] = ()
 
 
+class ServiceNetwork(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A service's membership in a network, as under `networks` in a compose file."""
+
+    name: str
+    """The network's name within the stack."""
+    shared_name: str = ""
+    """The network's name in the whole environment, by which several stacks share it; empty means `STACK_NAME`."""
+    is_internal: bool = False
+    """Whether the network gives no access to anything but its members."""
+
+
 ServiceKind = Literal["service", "dnsService", "externalService", "loadBalancerService"]
 """The type of a service.
 
@@ -127,6 +140,7 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
     While a service has None here, its `corral.backup` labels apply instead.
     """
+    networks: Annotated[tuple[ServiceNetwork, ...] | None, Since(5)] = None
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -151,6 +165,8 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     """A label selector. This service is linked to each service whose launch config matches."""
     selector_container: str = ""
     """A label selector. This service's DNS name also resolves to the containers that match."""
+    networks: Annotated[tuple[ServiceNetwork, ...], Since(5)] = ()
+    """The networks of the service and its sidekicks; empty means the stack's network `default`."""
 
 
 class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -106,6 +106,7 @@ def check_confined(
         if confinement.stack_id is not None and isinstance(new, Service):
             _check_own_data(state, state.stacks[confinement.stack_id], old, new)
             _check_own_traffic(state, protection, old, new)
+            _check_own_networks(state, old, new)
 
 
 def _is_ordinary(old: Any, new: Any) -> bool:
@@ -143,6 +144,24 @@ def _check_own_traffic(state: State, protection: Protection, old: Service | None
     """Refuse load balancers, labels and ports that would get the private keys or the requests of other stacks."""
     if found := next((each for each in protection.objections(state, [(old, new)]) if not each.is_backup), None):
         raise RefusedError("Forbidden", f"a key for one stack gives no service {found.summary}: ask a member")
+
+
+def _check_own_networks(state: State, old: Service | None, new: Service) -> None:
+    """Refuse to give a service a new way into the isolated stacks of others."""
+    if added := _ways_out(state, new) - (_ways_out(state, old) if old else set()):
+        raise RefusedError("Forbidden", f"a key for one stack gives no service {min(added)}: ask a member")
+
+
+def _ways_out(state: State, row: Service) -> set[str]:
+    """Describe each setting of a service that can make it a peer of another stack's containers."""
+    own = state.stacks[row.stack_id]
+    shared = (each.shared_name for each in row.networks if each.shared_name)
+    targets = filter(None, (state.services.get(link.service_id) for link in row.links if not link.is_selected))
+    return {
+        *(f"the shared network {name}" for name in shared if not _is_named_after(own, name)),
+        *(f"a link to {state.stacks[each.stack_id].name}/{each.name}" for each in targets if each.stack_id != own.id),
+        *(f"the selector {each}" for each in (row.selector_link, row.selector_container) if each),
+    }
 
 
 def _data_of(row: Service) -> set[tuple[str, str]]:

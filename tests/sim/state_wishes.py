@@ -26,6 +26,7 @@ from node.model import (
     HealthCheck,
     HostFacts,
     LaunchConfig,
+    ServiceNetwork,
     Sidekick,
     State,
 )
@@ -294,6 +295,7 @@ FIELDS: dict[str, Draw] = {
     **dict.fromkeys(("CreateService.sidekicks", "StackService.sidekicks"), one_of((), (), *UNITS)),
     "UpgradeService.sidekicks": one_of((), (), (), *UNITS),
     "depends_on": one_of(*[{}] * 8, {"db": "started"}, {"web": "healthy"}, {"cache": "completed", "db": "started"}),
+    "networks": one_of((), (ServiceNetwork(name="back", shared_name="edge", is_internal=True),)),
     "backup": one_of({}, {"every": "6h", "keep": "3"}, {"every": "never"}, {"mode": "live"}),
     **dict.fromkeys(("domains", "CreateService.domains", "UpdateService.domains"), one_of(*[()] * 8, *DOMAINS)),
     "skip_dependencies": one_of(*[()] * 4, ("db",), ("web", "nobody")),

@@ -44,6 +44,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
+from node.state.rules.networks import check_networks
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
 from node.state.rules.single_writer import check_single_writer, contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
@@ -148,6 +149,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
     check_metadata(command.metadata)
     _check_targets(command)
     check_backup_settings(command.backup or {})
+    check_networks(command.networks)
     launch, sidekicks = command.launch, command.sidekicks
     if runs_containers(command):
         check_scale(command.scale)
@@ -260,6 +262,7 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
     updates = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
     changed = msgspec.structs.replace(row, **updates)
     _check_targets(changed)
+    check_networks(changed.networks)
     if not runs_containers(row):
         changed = msgspec.structs.replace(changed, scale=0)
         if command.selector_container is not None or command.selector_link is not None:

@@ -136,6 +136,7 @@ def update_stack(txn: Txn, command: UpdateStack) -> Done:
             name=row.name if command.name is None else command.name,
             description=row.description if command.description is None else command.description,
             variables=row.variables if command.variables is None else command.variables,
+            is_isolated=row.is_isolated if command.is_isolated is None else command.is_isolated,
         )
     )
     return Done("stack", row.id)

@@ -454,6 +454,8 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
             else:
                 update_service(txn, change)
     add_services(txn, stack, command.services, command.links, command.routes)
+    if command.is_isolated is not None:
+        stack = msgspec.structs.replace(stack, is_isolated=command.is_isolated)
     previous = stack.previous or StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
     txn.put(msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files)))
     return Done("stack", stack.id)
