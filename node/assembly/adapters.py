@@ -36,7 +36,7 @@ from node.network.addresses import AdvertiseAddressError, has_address, local_int
 from node.network.dialing import Dial, dial_any, dial_loopback
 from node.network.names.resolvers import HostResolvers
 from node.network.names.zone_feeder import Forwarder, ZoneServer
-from node.network.overlay.address_guard import MetadataNetwork
+from node.network.overlay.address_guard import Bridge
 from node.network.overlay.docker_firewall import has_lost_rules
 from node.network.overlay.firewall import find_firewall
 from node.network.overlay.reconciler import BRIDGE
@@ -130,7 +130,7 @@ class Adapters:
     usage: Path | None = None
     """Where a day of resource usage history is stored; None disables storing it."""
     volume_files: VolumeFiles | None = None
-    metadata_network: MetadataNetwork | None = None
+    bridge: Bridge | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     dial: Dial = dial_loopback
     """Opens sockets to containers and to the DNS server.  Only a host with an overlay dials beyond loopback."""
@@ -209,8 +209,8 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
 
 
 def _with_overlay(adapters: Adapters) -> Adapters:
+    from node.network.overlay.bridge import KernelBridge
     from node.network.overlay.bridge_probe import BridgeProbe
-    from node.network.overlay.metadata_network import KernelMetadataNetwork
     from node.network.overlay.overlay import Overlay
     from node.network.overlay.vips import VipForwarder
 
@@ -219,7 +219,7 @@ def _with_overlay(adapters: Adapters) -> Adapters:
         adapters,
         forwarder=VipForwarder(BRIDGE),
         overlay=overlay,
-        metadata_network=KernelMetadataNetwork(overlay, BRIDGE),
+        bridge=KernelBridge(overlay, BRIDGE),
         find_address=_find_address,
         host_answers=is_host_reachable,
         dial=dial_any,

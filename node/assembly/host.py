@@ -36,9 +36,11 @@ class HostParts:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
         self.overlay = self._make_overlay_loop()
         self.balancers = self._make_balancers()
-        network = adapters.metadata_network
-        self.guard = None if network is None else AddressGuard(me, consensus, adapters.engine, network)
-        """Keeps containers from spoofing IP addresses to the metadata server; None without that server."""
+        bridge, is_current = adapters.bridge, lambda: consensus.is_current
+        self.guard = (
+            AddressGuard(me, consensus, adapters.engine, bridge, adapters.offload, is_current) if bridge else None
+        )
+        """Prevents address spoofing and isolates stacks; None without an overlay."""
         self.quiescer = self._make_quiescer()
         """Pauses or stops containers while their volumes are backed up or restored."""
         self.agent: Agent = self._make_agent()
@@ -114,7 +116,7 @@ class HostParts:
             containers_with=None if files is None else partial(adapters.offload, files.containers_with),
             signing_key=base.keys.lasting,
             fetch=lambda image: self.images.fetch(image),
-            on_list=self.guard.note if self.guard else lambda containers: None,
+            guard=self.guard,
         )
 
     def _make_names(self, options: Options, feed: Feed) -> ZoneFeeder:

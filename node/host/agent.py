@@ -25,6 +25,7 @@ from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import Host, RefusedError, State, host_of_node
+from node.network.overlay.address_guard import AddressGuard
 from node.parts import Part
 from node.plan.host.agent import (
     HostPlan,
@@ -64,7 +65,7 @@ from node.plan.host.agent_steps import (
     pruned,
     stop_timeout_of,
 )
-from node.ports import Engine, EngineContainer, EngineError, MountingContainer, SecretFiles, Unavailable
+from node.ports import Engine, EngineContainer, EngineError, MountingContainer, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
@@ -102,6 +103,9 @@ LAST_STEPS_TIMEOUT = 60.0
 
 log = logging.getLogger("corral.agent")
 
+BeforeStart = Callable[[], Awaitable[None]]
+"""A hook that runs before a container is created or started, and may raise EngineError to prevent that."""
+
 
 class Agent:
     """The reconciliation loop for this host's containers.
@@ -126,7 +130,7 @@ class Agent:
         is_fenced: Callable[[], bool] = lambda: False,
         balancers: Balancers | None = None,
         signing_key: Callable[[], bytes] = bytes,
-        on_list: Callable[[tuple[EngineContainer, ...]], None] = lambda containers: None,
+        guard: AddressGuard | None = None,
         quiescer: Quiescer | None = None,
         fetch: Fetch | None = None,
         containers_with: Callable[[Collection[str]], Awaitable[list[MountingContainer]]] | None = None,
@@ -134,8 +138,8 @@ class Agent:
         """`seal_private` opens registry passwords and secrets, and `signing_key` makes the API keys of containers.
 
         `host_search` returns this host's search domains. `is_refused` tells whether another host says that this one is
-        no member, and `is_fenced` whether that is certain, so that all containers must stop. `on_list` gets each list
-        of the engine's containers. `quiescer` knows the containers that a backup or a restore needs as they are.
+        no member, and `is_fenced` whether that is certain, so that all containers must stop. `guard` keeps their
+        firewall rules. `quiescer` knows the containers that a backup or a restore needs as they are.
         """
         self._me = me
         self._consensus = consensus
@@ -147,7 +151,7 @@ class Agent:
         self._is_refused, self._is_fenced = is_refused, is_fenced
         self._balancers = balancers
         self._signing_key = signing_key
-        self._on_list = on_list
+        self._guard = guard
         self._quiescer = quiescer
         self._fetch = fetch
         self._containers_with = containers_with
@@ -295,7 +299,8 @@ class Agent:
         memory, quiesced = self._memory, self._quiesced()
         containers = await self._list()
         quiesced |= self._quiesced()  # Before and after, or the list could show a planned stop as a crash.
-        self._on_list(containers)
+        if self._guard is not None:
+            self._guard.note(containers)
         busy = {key for key, attempt in memory.attempts.items() if attempt.busy is not None}
         await self._engine.drop_secrets(besides=busy | {one.uuid for one in containers})
         # Read after the listing: otherwise a container whose row is new would look like a stray.
@@ -386,6 +391,7 @@ class Agent:
             await trio.sleep(action.after)
         # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
         is_slow = isinstance(action, Pull | Resolve) or not counts_toward_limit(action)
+        before_start = self._guard.prepare_start if self._guard else None
         async with nullcontext() if is_slow else self._limit:
             result = None
             try:
@@ -396,7 +402,9 @@ class Agent:
                         await self._check_no_foreign_writer(action.exclusive_volumes)
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
                         await self._balancers.prepare(action.key)
-                    result = await execute_action(self._engine, self._with_key(action), self._seal_private, self._fetch)
+                    result = await execute_action(
+                        self._engine, self._with_key(action), self._seal_private, self._fetch, before_start
+                    )
             except EngineError as error:
                 level = logging.DEBUG if has_fallback(self._memory, action, error.code) else logging.WARNING
                 log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
@@ -450,7 +458,11 @@ def _seconds_until_next_round(plan: HostPlan, now: int) -> float:
 
 
 async def execute_action(
-    engine: Engine, action: AnyAction, seal_private: bytes = b"", fetch: Fetch | None = None
+    engine: Engine,
+    action: AnyAction,
+    seal_private: bytes = b"",
+    fetch: Fetch | None = None,
+    before_start: BeforeStart | None = None,
 ) -> StepResult:
     """Execute one planned action, or raise EngineError.  `seal_private` decrypts registry passwords and secrets."""
     # Decrypt first: if that fails, the container keeps running with its old secrets.
@@ -462,16 +474,16 @@ async def execute_action(
             action, spec=replace(action.spec, launch=expand_launch(action.spec.launch, values))
         )
     with redacting_secrets(values):
-        return await _take_step(engine, action, secrets, seal_private, fetch)
+        if isinstance(action, Restart):
+            await engine.stop(action.external_id, action.timeout)
+        if secrets is not None:
+            await engine.write_secrets(action.key, secrets)
+        if before_start is not None and isinstance(action, Launch):
+            await before_start()
+        return await _take_step(engine, action, seal_private, fetch)
 
 
-async def _take_step(
-    engine: Engine, action: AnyAction, secrets: SecretFiles | None, seal_private: bytes, fetch: Fetch | None
-) -> StepResult:
-    if isinstance(action, Restart):
-        await engine.stop(action.external_id, action.timeout)
-    if secrets is not None:
-        await engine.write_secrets(action.key, secrets)
+async def _take_step(engine: Engine, action: AnyAction, seal_private: bytes, fetch: Fetch | None) -> StepResult:
     match action:
         case Pull():
             return await pull_image(engine, action, seal_private, fetch)

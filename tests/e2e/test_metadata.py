@@ -64,7 +64,7 @@ def check_tree(cluster: Cluster) -> None:
 
 
 def check_forgery(cluster: Cluster) -> None:
-    """Each trick works where no rule guards against it: at the API's port, and for the next address."""
+    """tests/live/test_bridge_rules.py shows that such tricks work without the rules."""
     victim, forger = (cluster.find(name)["primaryIpAddress"] for name in (APP, FORGER))
     gateway = f"{victim.rpartition('.')[0]}.1"
     shell(cluster, FORGER, f"ip addr add {victim}/32 dev eth0; ip route add {SERVER} via {gateway} src {victim}")
@@ -72,18 +72,18 @@ def check_forgery(cluster: Cluster) -> None:
     def as_victim(url: str) -> str:
         return shell(cluster, FORGER, f"arping -qUc1 -I eth0 {victim}; timeout 2 wget -SO- {url}")
 
-    eventually(lambda: f"Client-IP: {victim}" in as_victim(f"http://{SERVER}:8080/v1/join"), "the API is deceived")
-    for port in (80, 942):
+    for port in (80, 942, 8080):
         assert "HTTP/1.1" not in as_victim(f"http://{SERVER}:{port}/latest/self/container/name")
     shell(cluster, FORGER, f"ip route del {SERVER}; ip addr del {victim}/32 dev eth0")
 
     shell(cluster, FORGER, "mkdir /www; echo false >/www/index.html; httpd -h /www")
+    assert shell(cluster, APP, f"wget -qO- http://{forger}/") == "false"
     pid = cluster.lab.exec(HOST, ["docker", "inspect", "-f", "{{.State.Pid}}", f"r-{APP}"]).stdout.strip()
-    for address, is_deceived in (("169.254.169.251", True), (SERVER, False)):
+    for address in ("169.254.169.251", SERVER):
         shell(cluster, FORGER, f"ip addr add {address}/32 dev eth0")
         # As after a false ARP answer for the gateway.
         cluster.lab.exec(HOST, ["nsenter", "-n", "-t", pid, "ip", "route", "add", address, "via", forger])
-        assert (shell(cluster, APP, f"timeout 3 wget -qO- http://{address}/") == "false") is is_deceived
+        assert shell(cluster, APP, f"timeout 2 wget -qO- http://{address}/") != "false"
     shell(cluster, FORGER, f"ip addr del {SERVER}/32 dev eth0")
 
     cluster.node("h1", "container", "restart", APP)

@@ -16,6 +16,7 @@ from node.http.server.messages import Request, Response
 from node.model import State
 from node.network.overlay.address_guard import AddressGuard
 from node.peers.streams import Streams
+from node.plan.host.bridge_rules import BridgeLink, BridgeRules
 from node.plan.host.waking import changed_topics
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE
@@ -25,6 +26,10 @@ from tests.node.api.sockets.test_streaming import NoLink
 
 SIGNING_KEY = b"l" * 32
 """Not the one of sessions, as after a rotation."""
+
+
+async def at_once(work: Callable[..., Any], *arguments: object) -> Any:
+    return work(*arguments)
 
 
 class Silence(trio.abc.Listener[trio.abc.Stream]):
@@ -37,9 +42,9 @@ class Silence(trio.abc.Listener[trio.abc.Stream]):
 
 @dataclass(slots=True)
 class BridgeInMemory:
-    """Implements MetadataNetwork."""
+    """Implements Bridge."""
 
-    rules: tuple[Collection[str], Mapping[int, str]] | None = None
+    rules: BridgeRules | None = None
     error: OSError | None = None
 
     async def listen(self) -> trio.abc.Listener[trio.abc.Stream]:
@@ -50,10 +55,14 @@ class BridgeInMemory:
     async def has_rules(self) -> bool:
         return self.rules is not None
 
-    async def guard(self, addresses: Collection[str], processes: Mapping[int, str]) -> None:
+    async def find_ports(self, pids: Collection[int]) -> tuple[BridgeLink, Mapping[int, BridgeLink]]:
+        return BridgeLink("corral0", "02:00:00:00:00:01"), {pid: BridgeLink(f"veth{pid}", "") for pid in pids}
+
+    async def load(self, rules: BridgeRules) -> bool:
         if self.error is not None:
             raise self.error
-        self.rules = addresses, processes
+        self.rules = rules
+        return True
 
     async def watch(self, wake: Callable[[], None]) -> None:
         await trio.sleep_forever()
@@ -72,7 +81,7 @@ class MetadataHost:
     def __post_init__(self) -> None:
         me, replica = node_id(1), self.replica
         self.engine = MemoryEngine(replica.now_ms)
-        self.guard = AddressGuard(me, replica, self.engine, self.bridge)
+        self.guard = AddressGuard(me, replica, self.engine, self.bridge, at_once)
         self.guard.note(())
         feed, streams = Feed(replica.now_ms, lambda: replica.applied_index), Streams(me, replica, self.engine, NoLink())
         self.server = MetadataServer(

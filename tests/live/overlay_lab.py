@@ -4,14 +4,17 @@ Nothing is plugged into the machine's own namespace, so no packet can leave.  Wh
 containers' links, its FORWARD policy and its chain) is made here by hand.
 """
 
+import ctypes
 import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import msgspec
@@ -54,6 +57,17 @@ class Space:
     def ip(self, command: str) -> str:
         """Run `ip`."""
         return self.run("ip", *command.split())
+
+    def open_socket(self, kind: int, family: int = socket.AF_INET, protocol: int = 0) -> socket.socket:
+        """Return a socket of this namespace."""
+
+        def enter() -> socket.socket:
+            with open(f"/proc/{self.pid}/ns/net") as namespace:
+                assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+            return socket.socket(family, kind, protocol)
+
+        with ThreadPoolExecutor(1) as pool:
+            return pool.submit(enter).result()
 
     def processes(self) -> list[int]:
         """Return the living processes here but the holder."""

@@ -1,10 +1,11 @@
 """The overlay on real kernels: two or three namespaces as hosts, wireguard-go or VXLAN between them."""
 
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -206,6 +207,19 @@ def test_vxlan_from_a_stranger_is_dropped() -> None:
         assert "@members counter packets 0 " not in one.run("nft", "list", "chain", "inet", "corral", "guard_in")
     finally:
         lab.close()
+
+
+def test_container_cannot_send_vxlan_with_the_address_of_its_host() -> None:
+    with closing(Lab("vxlan", 2)) as lab:
+        one, two = lab.hosts
+        lab.up()
+        sender = one.container.open_socket(socket.SOCK_DGRAM)
+        with sender, two.open_socket(socket.SOCK_RAW, protocol=socket.IPPROTO_UDP) as wire:
+            sender.sendto(b"forged", (two.underlay, lab.config(two).listen_port))
+            sender.sendto(b"plain", (two.underlay, 9))
+            wire.settimeout(10)
+            while not (received := wire.recv(2048)).endswith(b"plain"):
+                assert not received.endswith(b"forged")
 
 
 def test_path_heals_when_a_host_comes_back_with_another_address(lab: Lab) -> None:

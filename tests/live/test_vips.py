@@ -1,6 +1,5 @@
 """Stable addresses in real kernels: flows while targets change, the own bridge, repairs.  The story is in tests/e2e."""
 
-import ctypes
 import json
 import os
 import select
@@ -8,7 +7,6 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
@@ -99,13 +97,7 @@ class Scene:
         return server
 
     def _socket(self, space: Space, kind: int) -> socket.socket:
-        def make() -> socket.socket:
-            with open(f"/proc/{space.pid}/ns/net", "rb") as namespace:
-                assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
-            return socket.socket(socket.AF_INET, kind)
-
-        with ThreadPoolExecutor(1) as thread:
-            made = self._stack.enter_context(thread.submit(make).result())
+        made = self._stack.enter_context(space.open_socket(kind))
         made.settimeout(20)
         return made
 

@@ -658,7 +658,7 @@ async def api_answers_on_new_listeners(folder: Path) -> None:
 
 async def addresses_are_guarded(folder: Path) -> None:
     fault, host = Fault(), MetadataHost(FakeReplica(test_metadata.shop()))
-    host.guard.network = fault.within(host.bridge, "guard")
+    host.guard.bridge = fault.within(host.bridge, "load")
     fault.is_armed = True
     async with supervised("address guard", host.guard.run):
         assert await host.guard.cover("10.42.1.2")
@@ -666,7 +666,7 @@ async def addresses_are_guarded(folder: Path) -> None:
 
 async def metadata_is_served(folder: Path) -> None:
     fault, host = Fault(), MetadataHost(FakeReplica(test_metadata.shop()))
-    host.guard.network = fault.within(host.bridge, "listen")
+    host.guard.bridge = fault.within(host.bridge, "listen")
     fault.is_armed = True
     async with supervised("metadata", host.server.run), trio.open_nursery() as nursery:
         await nursery.start(host.guard.run)

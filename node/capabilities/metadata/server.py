@@ -137,7 +137,7 @@ class MetadataServer:
     async def _listen(self) -> trio.abc.Listener[trio.abc.Stream]:
         while True:
             try:
-                listener, self._alarms = await self._guard.network.listen(), ()
+                listener, self._alarms = await self._guard.bridge.listen(), ()
             except OSError as error:
                 advice = f"see who holds it with `ss -lntp 'sport = :{METADATA_PORT}'`"
                 self._alarms = (f"containers get no metadata here: TCP port {METADATA_PORT}: {error}; {advice}",)

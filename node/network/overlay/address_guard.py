@@ -1,7 +1,7 @@
-"""Anti-spoofing for the metadata server: firewall rules that bind each container's IP address to its bridge port.
+"""Reconciler for the bridge's firewall: binds each container's addresses to its port, and enforces the network policy.
 
-The rules are loaded only once a container requests metadata or needs an API key.  They follow the engine's list of
-containers and not the reports in the state, so this works without a leader.
+The ports follow the engine's list of containers and not the reports in the state, so this works without a leader.
+node.plan.host.bridge_rules explains the rules.
 """
 
 import logging
@@ -12,26 +12,30 @@ from typing import Protocol
 
 import trio
 
-from node.model import Container, host_of_node
+from node.model import Host, State, host_of_node
 from node.parts import Part
-from node.ports import EngineContainer, EngineError, Replica, StreamingEngine
+from node.plan.host.bridge_rules import BridgeLink, BridgeRules
+from node.plan.host.isolation import HostIsolation, has_isolated_stacks, plan_isolation
+from node.ports import EngineContainer, EngineError, Offload, Replica, StreamingEngine
 from node.runtime.wakeup import Wakeup
-from node.state.rules.privileges import requests_api_key
 from protocol.ids import NodeId
 
 MAX_ROUND_INTERVAL = 60.0
 RETRY_AFTER = 2.0
 MIN_ROUND_INTERVAL = 0.05
-COVER_TIMEOUT = 10.0
-"""Seconds that `AddressGuard.cover` waits for the rules."""
+LOAD_TIMEOUT = 10.0
+"""Seconds that a metadata request or the start of a container waits for the rules."""
+CATCH_UP_POLL = 0.25
+"""Seconds between two checks of whether this node has caught up with the cluster state."""
+ADVICE = "run `node doctor`, and check that the kernel has nftables for bridges"
 
-log = logging.getLogger("corral.metadata")
+log = logging.getLogger("corral.overlay")
 
 ContainerRun = tuple[str, int | None]
 """One run of a container: its Docker id and start time. Each run has a new bridge port."""
 
 
-class MetadataNetwork(Protocol):
+class Bridge(Protocol):
     """The host's side of the bridge."""
 
     async def listen(self) -> trio.abc.Listener[trio.abc.Stream]:
@@ -40,11 +44,11 @@ class MetadataNetwork(Protocol):
     async def has_rules(self) -> bool:
         """Whether rules are loaded, perhaps by an earlier daemon."""
 
-    async def guard(self, addresses: Collection[str], processes: Mapping[int, str]) -> None:
-        """Load rules that reserve each of `addresses` for its own container. Raises OSError.
+    async def find_ports(self, pids: Collection[int]) -> tuple[BridgeLink, Mapping[int, BridgeLink]] | None:
+        """Return the bridge, and by PID the ports that lead to the processes; None without a bridge. Raises OSError."""
 
-        `processes` maps the PID of each running container to the address that it may send from.
-        """
+    async def load(self, rules: BridgeRules) -> bool:
+        """Replace the rules atomically.  Return False if the overlay is not applied.  Raises OSError."""
 
     async def watch(self, wake: Callable[[], None]) -> None:
         """Call `wake` when rules may have changed."""
@@ -52,86 +56,131 @@ class MetadataNetwork(Protocol):
 
 @dataclass(slots=True, eq=False)
 class AddressGuard:
-    """The loop that keeps the bridge's anti-spoofing rules up to date."""
+    """The loop that keeps the bridge's rules up to date."""
 
     me: NodeId
     replica: Replica
     engine: StreamingEngine
-    network: MetadataNetwork
+    bridge: Bridge
+    offload: Offload
+    is_current: Callable[[], bool] = lambda: True
+    """Returns whether this node has caught up with the cluster state since it started."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     problem: str | None = None
     """Why the rules could not be loaded, or None."""
-    _is_needed: bool = False
-    _guarded: frozenset[str] = frozenset()
+    _is_urgent: bool = False
+    """Whether a container needs new rules, even if they come from a stale state."""
+    _loaded: BridgeRules | None = None
     _running: Mapping[str, ContainerRun] | None = None
     """By uuid; None until the engine has listed its containers."""
     _pids: dict[ContainerRun, int] = field(default_factory=dict)
-    _loaded: trio.Event = field(default_factory=trio.Event)
+    _next_round: trio.Event = field(default_factory=trio.Event)
+    """Set at the end of the next round that has not begun yet."""
 
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
-        return Part("address guard", self.run, wakes_on=("own containers",), wake=self.wakeup.set, alarms=self._alarms)
+        return Part(
+            "address guard",
+            self.run,
+            wakes_on=("containers", "services", "stacks", "hosts"),
+            wake=self.wakeup.set,
+            alarms=self._alarms,
+        )
 
     def _alarms(self) -> tuple[str, ...]:
-        advice = "run `node doctor`, and see that the kernel has nftables for bridges"
-        return (f"containers get no metadata and no API here: {self.problem}; {advice}",) if self.problem else ()
+        effects = "containers are not isolated here, can forge addresses, and get no metadata"
+        return (f"{effects}: {self.problem}; {ADVICE}",) if self.problem else ()
 
     def note(self, containers: Iterable[EngineContainer]) -> None:
         """Record the engine's latest container list, and wake the loop if the running containers have changed."""
         running = {one.uuid: (one.external_id, one.started) for one in containers if one.status == "running"}
         if running != self._running:
+            self._is_urgent |= self._running is not None
             self._running = running
             self.wakeup.set()
 
     async def cover(self, address: str) -> bool:
-        """Request the rules, and wait until they protect `address`. Return False after COVER_TIMEOUT."""
-        self._is_needed = True
-        with trio.move_on_after(COVER_TIMEOUT):
-            while address not in self._guarded:
+        """Wait until the rules protect `address` for the metadata server. Return False after LOAD_TIMEOUT."""
+        self._is_urgent = True
+        with trio.move_on_after(LOAD_TIMEOUT):
+            while self._loaded is None or address not in self._loaded.addresses:
                 if self.problem is None:
                     self.wakeup.set()
-                await self._loaded.wait()
+                await self._next_round.wait()
             return True
         return False
+
+    async def prepare_start(self) -> None:
+        """Wait until the rules match the current state, and reserve no address for a container that has stopped.
+
+        Raises EngineError if they cannot be loaded while a stack is isolated: the new container might be unprotected,
+        or inherit the access of its address's previous owner.
+        """
+        self._is_urgent = True
+        with trio.move_on_after(LOAD_TIMEOUT):
+            self.wakeup.set()
+            await self._next_round.wait()
+            if self._loaded is not None:
+                return
+        host = host_of_node(self.replica.state, self.me)
+        if host and has_isolated_stacks(self.replica.state, host.environment_id):
+            why = self.problem or "the network is not ready"
+            raise EngineError("failed", f"the firewall rules for isolated stacks are not loaded: {why}; {ADVICE}")
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Keep the rules until cancelled."""
         task_status.started()
-        # Rules of an earlier daemon would keep restarted containers from asking.
-        self._is_needed = await self.network.has_rules() or self._is_needed
-        while not (self._is_needed or any(requests_api_key(row.launch.labels) for row in self._own_rows())):
-            await self.wakeup.wait(at_most=MAX_ROUND_INTERVAL, min_interval=MIN_ROUND_INTERVAL)
+        # The rules of an earlier daemon may be newer than the state that this one starts with.
+        has_rules = await self.bridge.has_rules()
+        while has_rules and not (self.is_current() or self._is_urgent):
+            await self.wakeup.wait(at_most=CATCH_UP_POLL)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.network.watch, self.wakeup.set)
+            nursery.start_soon(self.bridge.watch, self.wakeup.set)
             while True:
-                wait = MAX_ROUND_INTERVAL if await self._attempt() else RETRY_AFTER
+                wait = MAX_ROUND_INTERVAL if await self._run_round() else RETRY_AFTER
                 await self.wakeup.wait(at_most=wait, min_interval=MIN_ROUND_INTERVAL)
 
-    def _own_rows(self) -> list[Container]:
-        state = self.replica.state
+    async def _run_round(self) -> bool:
+        """Load the rules; return whether they bind all containers that run."""
+        this_round, self._next_round = self._next_round, trio.Event()
+        state, running, loaded, is_complete = self.replica.state, self._running, None, False
         host = host_of_node(state, self.me)
-        return [row for row in state.containers.values() if host and row.host_id == host.id and row.removed is None]
+        try:
+            if running is not None and host is not None and host.subnet:
+                loaded, is_complete = await self._load(state, host, running)
+            self.problem = None
+        except OSError as error:
+            if str(error) != self.problem:
+                log.warning("the firewall rules of the containers' bridge are not loaded: %s", error)
+            self.problem = str(error)
+        finally:
+            self._loaded = loaded
+            this_round.set()
+        return is_complete
 
-    async def _attempt(self) -> bool:
-        """Load the rules; return whether they have all containers that run."""
-        if (running := self._running) is None:
-            return False
-        addresses = {row.uuid: row.address for row in self._own_rows() if row.address is not None}
+    async def _load(
+        self, state: State, host: Host, running: Mapping[str, ContainerRun]
+    ) -> tuple[BridgeRules | None, bool]:
+        """Return the rules that were loaded, or None without an overlay, and whether they bind all containers."""
+        own = (row for row in state.containers.values() if row.host_id == host.id and row.removed is None)
+        addresses = {row.uuid: row.address for row in own if row.address is not None}
         runs = {running[uuid]: address for uuid, address in addresses.items() if uuid in running}
         self._pids = {run: pid for run, pid in self._pids.items() if run in runs}
         for run in sorted(runs.keys() - self._pids.keys()):
-            with suppress(EngineError):  # It has ended, or the next round finds it.
+            # The container has ended or Docker hangs; the next round tries again.
+            with suppress(EngineError), trio.move_on_after(RETRY_AFTER):
                 self._pids[run] = (await self.engine.find_network(run[0])).pid
-        guarded = frozenset(addresses.values())
-        try:
-            await self.network.guard(guarded, {pid: runs[run] for run, pid in self._pids.items()})
-        except OSError as error:
-            if str(error) != self.problem:
-                log.warning("the addresses of containers are not guarded: %s", error)
-            self._guarded, self.problem = frozenset(), str(error)
-        else:
-            self._guarded, self.problem = guarded, None
-            self._loaded.set()
-            self._loaded = trio.Event()
-        return self.problem is None and len(self._pids) == len(runs)
+        if (found := await self.bridge.find_ports({*self._pids.values()})) is None:
+            return None, False
+        bridge, ports = found
+        has_policy = has_isolated_stacks(state, host.environment_id)
+        rules = BridgeRules(
+            bridge=bridge,
+            network=state.cluster.overlay_network,
+            subnet=host.subnet,
+            addresses=frozenset(addresses.values()),
+            ports={runs[run]: ports[pid] for run, pid in self._pids.items() if pid in ports},
+            isolation=await self.offload(plan_isolation, state, host) if has_policy else HostIsolation(),
+        )
+        return (rules, len(ports) == len(runs)) if await self.bridge.load(rules) else (None, False)

@@ -9,10 +9,9 @@ from contextlib import suppress
 
 import trio
 
-from node.plan.host.bridge_rules import BRIDGE_TABLE
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import TRUSTED_ZONE, TUNNELS
-from node.plan.host.overlay_rules import CHAINS, COMMENT, TABLE, VIP_TABLE, digest
+from node.plan.host.overlay_rules import BRIDGE_TABLE, CHAINS, COMMENT, ISOLATION_TABLE, TABLE, VIP_TABLE, digest
 from node.runtime.processes import ProgramLimitError, run_program_blocking
 
 PROGRAM_TIMEOUT = 30.0
@@ -53,6 +52,7 @@ def drop_rules() -> None:
     """Remove our tables."""
     with suppress(FirewallError):  # A kernel may lack tables for bridges.
         drop_table(BRIDGE_TABLE)
+    drop_table(ISOLATION_TABLE)
     drop_table(VIP_TABLE)
     drop_table(TABLE)
 

@@ -113,15 +113,16 @@ class Overlay:
         async with self._lock:
             return await trio.to_thread.run_sync(self._apply, config)
 
-    async def while_applied(self, work: Callable[[], None]) -> None:
+    async def while_applied(self, work: Callable[[], None]) -> bool:
         """Run `work` in a thread, during which the overlay cannot be changed or removed.
 
-        Raises OSError if no overlay is applied.
+        Returns False, without running it, if no overlay is applied.
         """
         async with self._lock:
             if self._config is None:
-                raise OSError("the overlay is not complete")
+                return False
             await trio.to_thread.run_sync(work)
+            return True
 
     async def inspect(self) -> OverlayReport:
         """Report the state of the overlay, and change nothing."""

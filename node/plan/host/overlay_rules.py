@@ -12,6 +12,8 @@ from protocol.probe import MAGIC
 TABLE = "inet corral"
 VIP_TABLE = "ip corral_vips"
 """The nftables table for the virtual IPs of services, rendered by node.plan.host.vip_rules."""
+BRIDGE_TABLE, ISOLATION_TABLE = "bridge corral", "ip corral_isolation"
+"""The nftables tables against spoofing and for isolated stacks, rendered by node.plan.host.bridge_rules."""
 DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of others in iptables."""
@@ -94,6 +96,10 @@ def _guard_in(config: OverlayConfig) -> list[str]:
         not_probe = f"@th,64,32 != 0x{MAGIC.hex()}"
         guard = f"udp dport {config.listen_port} fib daddr type local ip saddr != @members {not_probe}"
         rules.append(f"{guard} counter drop")
+        # A container's packets leave with a member's address, so it could send any packet into the overlay.  Those to a
+        # link-local multicast MAC arrive by its own veth instead of the bridge.
+        for sender in (f'iifname {{ "{config.bridge}", "{DOCKER_BRIDGE}" }}', "meta pkttype multicast"):
+            rules.append(f"udp dport {config.listen_port} {sender} counter drop")
     rules += [
         f"ip saddr {config.network} iifname != {ours} counter drop",
         # Before translation: published ports and masqueraded answers carry the host's address here and pass.

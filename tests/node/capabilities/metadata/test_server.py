@@ -19,7 +19,6 @@ from node.commands import CreateEnvironment, CreateStack, UpdateService, UpdateS
 from node.http.server.messages import Request, Response
 from node.model import ContainerStatus, ServiceLink, Sidekick, State
 from node.plan.host.spec import render_spec
-from node.ports import ContainerSpec
 from node.state.jobs import START_ONCE
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL
 from tests.fakes.crowds import crowd, make_host, make_service, make_slot
@@ -154,32 +153,6 @@ async def test_nothing_is_told_while_addresses_can_be_forged(autojump_clock: Moc
         assert await host.text(WEB, "/latest/self/container/name") == WEB
         await trio.sleep(metadata.LISTEN_RETRY_INTERVAL)
         assert host.guard.part.alarms() == host.server.part.alarms() == ()
-
-
-async def test_rules_come_with_the_first_question_and_follow_the_engine(autojump_clock: MockClock) -> None:
-    state = shop()
-    async with serving(replace(state, containers={1: state.containers[1]})) as host:
-        await trio.sleep(100)
-        assert not await host.bridge.has_rules()
-        await host.text(WEB, "/")
-        assert host.bridge.rules == ({"10.42.1.2"}, {})
-        spec = ContainerSpec(name="web", launch=launch(labels={"io.rancher.container.uuid": "container-1"}))
-        await host.engine.pull(spec.launch.image, None)
-        await host.engine.start(await host.engine.create(spec))
-        host.guard.note(await host.engine.list_containers())
-        await trio.sleep(1)
-        assert list(host.bridge.rules[1].values()) == ["10.42.1.2"]
-
-
-async def test_rules_come_unasked_for_a_container_with_a_key(autojump_clock: MockClock, host: MetadataHost) -> None:
-    await trio.sleep(1)
-    assert await host.bridge.has_rules()
-
-
-async def test_rules_of_an_earlier_daemon_are_renewed(autojump_clock: MockClock) -> None:
-    async with serving(crowd(1), BridgeInMemory(rules=({"10.42.1.2"}, {7: "10.42.1.2"}))) as host:
-        await trio.sleep(1)
-        assert host.bridge.rules == (set(), {})
 
 
 async def wait_into(answers: list[str], host: MetadataHost, name: str, target: str) -> None:
