@@ -5,6 +5,7 @@ A response that is too long for the client is truncated after a record, with TC 
 """
 
 from bisect import bisect_right
+from ipaddress import IPv4Address
 
 from dnslib import RR, DNSBuffer, DNSHeader, DNSQuestion, DNSRecord
 
@@ -58,6 +59,15 @@ def _question_end(message: bytes) -> int:
 def rcode_of(message: bytes) -> int:
     """Return the response code in the header."""
     return message[3] & wire.RCODE_MASK
+
+
+def answered_addresses(message: bytes) -> list[str]:
+    """Return the IPv4 addresses in the answer section of a response; none if it is invalid."""
+    try:
+        found = [bytes(each.rdata.data) for each in wire.read_answers(message) if each.rtype == wire.A]
+    except MalformedError:
+        return []
+    return [str(IPv4Address(each)) for each in found if len(each) == 4]
 
 
 def is_failure(message: bytes) -> bool:

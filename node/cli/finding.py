@@ -18,7 +18,7 @@ from node.cli.names import (
     pick,
     pick_serving,
 )
-from node.cli.session import ApiSession
+from node.cli.session import ApiSession, Json
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,3 +130,9 @@ def replaced_among(containers: Sequence[NamedRow]) -> set[str]:
     """Return the ids of containers that an upgrade has replaced: stopped, while another of the same name runs."""
     running = {each.names[0] for each in containers if each.row.get("state") == "running"}
     return {each.id for each in containers if each.row.get("state") == "stopped" and each.names[0] in running}
+
+
+def check_isolated(stack: Json, wanted: bool | None) -> None:
+    """Raise CliError if a stack was to be isolated, and a daemon of an older release has ignored that."""
+    if wanted and not stack.get("isolated"):
+        raise CliError(f"stack {stack['name']} is not isolated", "the cluster's release lacks this", "`node upgrade`")

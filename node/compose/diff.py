@@ -10,7 +10,7 @@ import msgspec
 
 from node.compose.project import HASH, ComposeService
 from node.compose.write import FIELDS_WITHOUT_KEY, launch_keys, rancher_keys, routing_keys
-from node.model import LaunchConfig, ServiceConfig
+from node.model import LaunchConfig, ServiceConfig, ServiceNetwork
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.backups import backup_labels, own_settings, without_backup_labels
@@ -110,6 +110,7 @@ def _routing(service: ComposeService) -> dict[str, Any]:
     keys = routing_keys(service) | {
         "endpoint_mode": "vip" if config.has_vip else "dnsrr",
         "domains": [format_domain(each) for each in config.domains] or None,
+        "networks": sorted(map(_describe_network, config.networks)) or None,
         "selector_link": config.selector_link or None,
         "selector_container": config.selector_container or None,
     }
@@ -117,6 +118,11 @@ def _routing(service: ComposeService) -> dict[str, Any]:
         if "service" in rule:
             rule["service"] = rule["service"].lower()
     return keys | {key: sorted(keys[key]) for key in ("certs", "external_ips") if key in keys}
+
+
+def _describe_network(network: ServiceNetwork) -> str:
+    shared = network.shared_name and f" (shared as {network.shared_name})"
+    return network.name + shared + (" (internal)" if network.is_internal else "")
 
 
 def _links(service: ComposeService) -> dict[str, Any]:

@@ -38,7 +38,7 @@ def _refused(names: str, why: str) -> dict[str, KeySupport]:
 
 
 _BY_HAND = "use `docker build` and `node image push`"
-_ONE_NETWORK = "all services of an environment share one network"
+_ONE_NETWORK = "a container has one interface, on the overlay"
 _NO_MODELS = "run it as a service with an image"
 
 _RANCHER_KEYS = {
@@ -66,7 +66,7 @@ _SERVICE = {
     **_honoured("x-hostname-alias", "`false` keeps `hostname` out of DNS"),
     **_honoured("external_links", "`STACK/SERVICE[:ALIAS]`"),
     **_translated("container_name", "a name in DNS; containers are called `STACK_SERVICE_NUMBER`"),
-    **_translated("networks", f"{_ONE_NETWORK}; a warning names services that the file keeps apart"),
+    **_translated("networks", "firewall rules, if the stack is isolated: docs/security.md"),
     **_translated("network_mode net", "`service:NAME` and `container:NAME` make one service a sidekick of the other"),
     **_translated("volumes_from", "one service becomes a sidekick of the other"),
     **_translated("restart", "containers start again unless a file of version 2 or later says `no` or `on-failure`"),
@@ -96,6 +96,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     },
     "x-corral": {
         **_honoured("on", "the host of all services: docs/projects.md"),
+        **_honoured("isolated", "closes the stack to others; the default for a new stack if the file has `networks`"),
         **_honoured("copy data", "paths beside the file that travel as read-only copies, or are data on a host"),
     },
     "include": _honoured("path project_directory env_file"),
@@ -202,9 +203,9 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
         **_translated("per_container", "a volume without a name: each container has its own, and keeps it in upgrades"),
     },
     "networks": {
-        **_ignored("name driver driver_opts ipam attachable enable_ipv4 enable_ipv6 labels", _ONE_NETWORK),
-        **_ignored("external", f"{_ONE_NETWORK}; those of other stacks are called `SERVICE.STACK`"),
-        **_ignored("internal", "its containers can reach the outside"),
+        **_ignored("driver driver_opts ipam attachable enable_ipv4 enable_ipv6 labels", _ONE_NETWORK),
+        **_translated("external name", "stacks that use one name share the network, and say `SERVICE.STACK`"),
+        **_honoured("internal", "if the stack is isolated"),
     },
     "secrets": {
         **_honoured("file environment content external name", "the same for `configs`"),

@@ -91,7 +91,7 @@ class MountParser:
         settings = self._declared["volumes"].get(key)
         if settings is None:
             return key if source.source.is_legacy else self._undeclared(source), None
-        if _is_external(settings):
+        if is_external(settings):
             settings["external"].warn("if no host has an external volume, an empty one is created")
         driver = read_driver(settings["driver"]) if "driver" in settings else "local"
         options = values.mapping(settings["driver_opts"]) if "driver_opts" in settings and driver else {}
@@ -112,11 +112,8 @@ class MountParser:
         return own
 
     def _name(self, key: str, settings: Mapping[str, Value]) -> str:
-        if "external" in settings and isinstance(settings["external"].content, dict):
-            settings = {**settings, **read_keys(settings["external"], "external")}
-        if "name" in settings:
-            return settings["name"].text()
-        return key if _is_external(settings) else f"{self._stack}_{key}"
+        name = explicit_name(key, settings)
+        return f"{self._stack}_{key}" if name is None else name
 
     def _secret(self, value: Value, section: str) -> SecretMount:
         settings = read_keys(value, "service.secrets") if isinstance(value.content, dict) else {"source": value}
@@ -135,9 +132,9 @@ class MountParser:
     def _load(self, section: str, key: str) -> str:
         """Note the value of a secret, and return its name in the environment."""
         settings, where = self._declared[section][key], self._tree[section][key]
-        is_twin = section == "configs" and key in self._declared["secrets"] and not _is_external(settings)
+        is_twin = section == "configs" and key in self._declared["secrets"] and not is_external(settings)
         name = self._name(f"{key}.config" if is_twin else key, settings)
-        content = None if _is_external(settings) else _content(where, settings, section)
+        content = None if is_external(settings) else _content(where, settings, section)
         if len(content or b"") > MAX_VALUE_BYTES:
             raise where.key_error(f"{key[:60]} has more than {MAX_VALUE_BYTES >> 10} KiB: put it into the image")
         if self.secrets.setdefault(name, content) != content:
@@ -156,7 +153,17 @@ def read_driver(value: Value) -> str | None:
     return value.text()
 
 
-def _is_external(settings: Mapping[str, Value]) -> bool:
+def explicit_name(key: str, settings: Mapping[str, Value]) -> str | None:
+    """Return the name of a top-level volume, secret or network, or None if it gets the stack's name as a prefix."""
+    if "external" in settings and isinstance(settings["external"].content, dict):
+        settings = {**settings, **read_keys(settings["external"], "external")}
+    if "name" in settings:
+        return settings["name"].text()
+    return key if is_external(settings) else None
+
+
+def is_external(settings: Mapping[str, Value]) -> bool:
+    """Whether a top-level volume, secret or network is declared as `external`."""
     return "external" in settings and (
         isinstance(settings["external"].content, dict) or values.boolean(settings["external"])
     )

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import msgspec
 
+from node.compose import values
 from node.compose.document import Value
 from node.compose.keys import read_keys
 from node.compose.project import Project, with_launches
@@ -22,13 +23,15 @@ def with_settings(project: Project, documents: Iterable[Mapping[str, Value]]) ->
     """Return the project with the top-level `x-corral` sections of its compose `documents` applied.
 
     `on` pins the project to a host. `copy` and `data` declare relative bind mounts as uploaded read-only copies or as
-    writable data on a host. Raises ComposeError.
+    writable data on a host. `isolated` closes the stack to other stacks. Raises ComposeError.
     """
     sections = [read_keys(top.get("x-corral"), "x-corral") for top in documents]
     ways = {
         path.path(): way for each in sections for way in ("copy", "data") if way in each for path in each[way].items()
     }
     project = replace(project, relative_mounts={path: ways.get(path, "") for path in project.relative_mounts})
+    isolated = (values.boolean(each["isolated"]) for each in reversed(sections) if "isolated" in each)
+    project = replace(project, is_isolated=next(isolated, None))
     host = next((each["on"] for each in reversed(sections) if "on" in each), None)
     if host is None or not host.text():
         return project

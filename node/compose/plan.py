@@ -31,7 +31,7 @@ containers. `upgrade` replaces a service's containers; `confirm` then removes th
 them back. `scale` sets the number of containers, `start` starts a new or stopped service, and `remove` deletes a
 service that the files no longer have.
 
-`link` sets a service's links, and `route` its domains, selectors, load balancer rules and backup settings.
+`link` sets a service's links, and `route` its domains, selectors, networks, load balancer rules and backup settings.
 """
 STOPPED = ("inactive", "deactivating")
 """The states in which a service counts as stopped."""
@@ -60,6 +60,8 @@ class RunningStack:
     """The services that links may point to, including those of other stacks, as `stack/service`."""
     certificates: Collection[str] = ()
     """The names of the environment's certificates."""
+    is_isolated: bool | None = None
+    """None if the stack does not exist yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,9 +108,9 @@ class PlanOptions:
 
 @dataclass(slots=True)
 class PlanEntry:
-    """The planned steps for one service or secret; `steps` maps each to its reason."""
+    """The planned steps for one service, one secret or the stack itself; `steps` maps each to its reason."""
 
-    kind: Literal["service", "secret"]
+    kind: Literal["service", "secret", "stack"]
     name: str
     steps: dict[Step, str] = field(default_factory=dict)
     differences: Sequence[Difference] = ()
@@ -125,6 +127,11 @@ class PlanEntry:
 
     Regardless of this field, secrets are written, and services are created and removed, before any other step runs.
     """
+
+    @property
+    def changes_networks(self) -> bool:
+        """Whether the step `route` gives an existing service other networks."""
+        return "route" in self.steps and any(each.field == "networks" for each in self.differences)
 
 
 @dataclass(eq=False)
@@ -165,7 +172,22 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     known = {name.lower() for name in project.names.values()}
     orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
     removals = [PlanEntry("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
-    return [*secrets, *(replace(each, after=order.get(each.name, ())) for each in services), *removals]
+    services = [replace(each, after=order.get(each.name, ())) for each in services]
+    return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
+
+
+def _plan_isolation(project: Project, stack: RunningStack, options: PlanOptions) -> Iterator[PlanEntry]:
+    """Yield an entry if an existing stack is not isolated as a new one would be.  Only `x-corral` changes that."""
+    wanted = project.isolates_new_stack
+    if options.command not in ("up", "diff") or wanted is None or stack.is_isolated in (None, wanted):
+        return
+    entry = PlanEntry("stack", project.name)
+    if project.is_isolated is None:
+        entry.note = "the stack is not isolated, so its networks keep nothing apart: set `x-corral: {isolated: true}`"
+    else:
+        entry.differences = [Difference("isolated", stack.is_isolated, wanted, "update")]
+        entry.steps = {"update": "the files change isolated"} if options.command == "up" else {}
+    yield entry
 
 
 def _check_references(

@@ -174,6 +174,14 @@ class Project:
     """The host to which the files pin the stack, if any."""
     builds: Mapping[str, ComposeBuild] = field(default_factory=dict, repr=False)
     """The image builds, by the image reference that the services use for the result."""
+    is_isolated: bool | None = None
+    """The value of `x-corral.isolated`; None if the files do not set it."""
+    declares_networks: bool = False
+
+    @property
+    def isolates_new_stack(self) -> bool | None:
+        """Whether a stack that is created from the files is isolated; None if they leave that to the cluster."""
+        return (self.declares_networks or None) if self.is_isolated is None else self.is_isolated
 
 
 def to_compose_service(state: State, service: Service) -> ComposeService:

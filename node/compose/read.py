@@ -9,7 +9,6 @@ import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from itertools import combinations, islice
 
 import msgspec
 
@@ -17,10 +16,10 @@ from node.compose import values
 from node.compose.builds import read_builds
 from node.compose.document import MAX_VALUES, ComposeError, ParseContext, ReadFile, SourceFile, Value, suggest
 from node.compose.entry import ServiceEntry, name_of, read_entry
-from node.compose.keys import read_keys
 from node.compose.mending import copy_shared_sidekicks
 from node.compose.merging import Merger, Tree
 from node.compose.mounts import MountParser
+from node.compose.networks import read_networks
 from node.compose.pinning import with_settings
 from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name, stack_name
 from node.compose.references import check_services, mark_references
@@ -29,8 +28,6 @@ from node.compose.units import UnitResolver
 from node.state.rules.secret_references import references_in
 
 MAX_SERVICES = 5000
-MAX_COMPARED = 100_000
-"""Maximum number of service pairs that are examined for the warning that `networks` do not isolate services."""
 
 _ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![0-9])")
 
@@ -169,7 +166,6 @@ def _project(
     ]
     entries += copy_shared_sidekicks(entries) if reading.is_lenient else []
     mark_references(entries, mounts.secrets, reading)
-    _check_networks(entries, tree["networks"])
     _check_addresses(entries)
     builds = read_builds(name, entries)
     units = UnitResolver(name, entries, set(placeholders), services.keys() - active)
@@ -177,7 +173,7 @@ def _project(
         each.value.key: units.primary[each].name for each in entries
     }
     names |= {service_name(key): primary for key, primary in names.items()}
-    found = units.services()
+    found = units.services(read_networks(tree["networks"]))
     check_services(found.values(), entries, reading)
     warnings = tuple(f"{place}: {message}" for message, place in reading.warnings.items())
     return Project(
@@ -189,6 +185,7 @@ def _project(
         warnings,
         relative_mounts=dict.fromkeys(mounts.relative_mounts, ""),
         builds=builds,
+        declares_networks=bool(tree["networks"]),
     )
 
 
@@ -202,23 +199,6 @@ def _check_names(services: Mapping[str, Value]) -> None:
         other = seen.setdefault(name_of(each).lower(), key)
         if other != key:
             raise each.key_error(f"{other[:80]} and {key[:80]} would have the same name in the stack: rename one")
-
-
-def _check_networks(entries: Sequence[ServiceEntry], declared: Mapping[str, Value]) -> None:
-    for each in declared.values():
-        read_keys(each, "networks")
-    for entry in entries:
-        for name in sorted(entry.networks - declared.keys() - {"default"}):
-            where = entry.raw["networks"]
-            where.tolerate(where.error(f"{name[:60]} is not declared under `networks`{suggest(name, declared)}"))
-    kinds = {each.networks: each for each in entries if each.launch.get("network_mode", "managed") == "managed"}
-    for one, other in islice(combinations(kinds.values(), 2), MAX_COMPARED):
-        if one.networks.isdisjoint(other.networks):
-            (one.raw.get("networks") or other.raw["networks"]).warn(
-                f"networks do not keep services apart: {one.name} can reach {other.name}, "
-                "since all services of an environment share one network"
-            )
-            return
 
 
 def _check_addresses(entries: Sequence[ServiceEntry]) -> None:

@@ -18,6 +18,7 @@ from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
 from node.compose.keys import read_keys
 from node.compose.mending import build_leniently
+from node.compose.networks import networks_of
 from node.compose.project import (
     HASH,
     SIDEKICKS,
@@ -36,7 +37,7 @@ from node.compose.traffic import (
     read_domains,
     read_external,
 )
-from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, Sidekick, UpgradePace
+from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, ServiceNetwork, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
 from node.state.rules.backups import without_backup_labels
 from node.state.rules.clashes import check_start_first, find_shared_port
@@ -98,8 +99,10 @@ class UnitResolver:
         for unit in self._units:
             self._share_own_volumes(unit)
 
-    def services(self) -> dict[str, ComposeService]:
-        """Build and validate one service for each unit, and return them by name."""
+    def services(self, networks: Mapping[str, ServiceNetwork]) -> dict[str, ComposeService]:
+        """Build and validate one service for each unit, and return them by name.  `networks` are the declared ones."""
+        for unit in self._units:
+            unit[0].service["networks"] = networks_of(unit, networks) if KINDS[unit[0].kind].has_containers else ()
         # Both change other entries, so they come before any launch config is made.
         links = {unit[0]: sorted({link for each in unit for link in self._links(each)}) for unit in self._units}
         needs = {unit[0]: dict(need for each in unit for need in self._dependencies(each)) for unit in self._units}

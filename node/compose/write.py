@@ -61,13 +61,14 @@ Keys = dict[str, Any]
 """A YAML mapping of a compose file, as plain Python values."""
 
 
-def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[ComposeFiles]:
+def write_files(stack: str, services: Sequence[ComposeService], is_isolated: bool = False) -> Iterator[ComposeFiles]:
     """Yield docker-compose.yml and rancher-compose.yml in chunks, which the caller concatenates.
 
     Each chunk takes at most one service's work, so that the caller can pause in between. Some chunks are empty.
     """
-    names, is_legacy = _names(services), True
-    declared: dict[str, Keys] = {}
+    states_isolation = is_isolated or any(each.config.networks for each in services)
+    names, is_legacy = _names(services), not states_isolation
+    declared: dict[str, Keys] = {"x-corral": {"isolated": is_isolated}} if states_isolation else {}
     entries = []
     for each in services:
         entries.append(_entries(stack, each, names))
@@ -85,7 +86,7 @@ def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[Comp
         yield ComposeFiles("\n" + _render(declared))
 
 
-def merged_config(stack: str, services: Collection[ComposeService]) -> Keys:
+def merged_config(stack: str, services: Collection[ComposeService], is_isolated: bool | None = None) -> Keys:
     """Return one compose document that combines the contents of docker-compose.yml and rancher-compose.yml."""
     names = _names(services)
     found: dict[str, Keys] = {"services": {}}
@@ -96,6 +97,8 @@ def merged_config(stack: str, services: Collection[ComposeService]) -> Keys:
         for name, keys in _modern_entries(each.config, _entries(stack, each, names)).items():
             found["services"][name] = keys | rancher.get(name, {})
         _declare(each.config, found)
+    if is_isolated is not None:
+        found["x-corral"] = {"isolated": is_isolated}
     return {"name": stack, **_escaped(found)}
 
 
@@ -237,6 +240,10 @@ def _secret(mount: SecretMount) -> Keys:
 def _modern_entries(config: ServiceConfig, entries: Mapping[str, Keys]) -> dict[str, Keys]:
     """Convert entries to the current syntax, in which a service without a stable address must specify `dnsrr`."""
     found = {name: _modern(keys) for name, keys in entries.items()}
+    for keys in found.values():
+        if config.networks and "network_mode" not in keys:
+            aliases = keys.get("networks", {}).get("default", {})
+            keys["networks"] = {each.name: {} for each in config.networks} | {config.networks[0].name: aliases}
     if KINDS[config.kind].has_containers and not config.has_vip:
         found[config.name]["deploy"] = {"endpoint_mode": "dnsrr"}
     return found
@@ -255,7 +262,10 @@ def _modern(keys: Keys) -> Keys:
 
 
 def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
-    """Add the named volumes and the secrets of a service to the top-level sections."""
+    """Add the networks, the named volumes and the secrets of a service to the top-level sections."""
+    for network in config.networks:
+        settings = {"name": network.shared_name, "internal": network.is_internal}
+        sections.setdefault("networks", {})[network.name] = _non_empty(settings)
     for launch in launches_of(config.launch, config.sidekicks):
         for name in (each.partition(":")[0] for each in launch.data_volumes if not each.startswith("/")):
             own = launch.volume_options.get(name, VolumeOptions())

@@ -57,7 +57,7 @@ async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
 
     chosen = _exported(call, row, set(data.get("serviceIds") or ()))
     services = await list_off_loop(to_compose_service(call.state, one) for one in chosen)
-    parts = await list_off_loop(write_files(row.name, services))
+    parts = await list_off_loop(write_files(row.name, services, row.is_isolated))
     return await off_loop(lambda: ComposeFiles("".join(p.docker for p in parts), "".join(p.rancher for p in parts)))
 
 

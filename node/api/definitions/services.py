@@ -40,6 +40,7 @@ from node.api.definitions.launch import (
 from node.api.definitions.links import add_link, consumed_services, consuming_services, remove_link, set_links
 from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
 from node.api.definitions.placements import PLACEMENT_LINK
+from node.api.definitions.service_networks import NETWORKS_FIELD, network_values, networks_of
 from node.api.definitions.streams import SERVICE_LINKS
 from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, pace_of, pace_values, upgrade_values
 from node.api.definitions.usage import USAGE_FILE
@@ -61,7 +62,7 @@ from node.state.service_states import STATE_TRAITS, states_allowing
 from node.state.traffic.domains import format_domain, parse_domain
 from node.state.units import MAX_SIDEKICKS
 
-_CONFIGS = ("launch", "sidekicks")
+_CONFIGS = ("launch", "networks", "sidekicks")
 _API_NAMES = {
     **{field: name for field in ServiceConfig.__struct_fields__ if (name := api_name(field)) not in _CONFIGS},
     "has_vip": "assignServiceIpAddress",
@@ -133,6 +134,7 @@ def _values(call: Call, row: Service) -> Values:
         "launchConfig": launch_config_values(row.launch, version) if row.launch != NO_LAUNCH else None,
         "launchVersion": row.launch_number,
         "metadata": row.metadata or None,
+        "networks": network_values(row.networks),
         "publicEndpoints": endpoints_of(call, containers_of(call, row)),
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks, version),
         "selectorContainer": row.selector_container or None,
@@ -165,6 +167,7 @@ def _create(call: Call, data: Input) -> Creation:
         "sidekicks": sidekicks,
         "pace": pace_of(data.get("upgradePace")),
         "domains": _domains_of(data, launch),
+        "networks": networks_of(data),
     }
     return Creation(msgspec.convert(fields | given, CreateService))
 
@@ -185,6 +188,8 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         fields["backup"] = {}
     if fields.pop("domains", None) or ("domains" in data and row.domains):
         fields["domains"] = _domains_of(data, row.launch)
+    if "networks" in data and networks_of(data) != row.networks:
+        fields["networks"] = networks_of(data)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
         fields["skip_dependencies"] = data["skipDependencies"] or ()
     return msgspec.convert({"id": row.id, **fields}, UpdateService)
@@ -276,6 +281,7 @@ SERVICE = Definition(
         "name": define(
             "string", CREATE | UPDATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS
         ),
+        "networks": NETWORKS_FIELD,
         "publicEndpoints": define("array[publicEndpoint]", NULLABLE),
         "retainIp": define("boolean", CREATE | NULLABLE, is_filter=False),
         "scale": define("int", CREATE | UPDATE, default=1, is_filter=False),
@@ -373,7 +379,7 @@ def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
 
 _CONTAINER_RELATED_FIELDS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    *("backup", "domainWarnings"),
+    *("backup", "domainWarnings", "networks"),
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
     "upgradePace",
 )

@@ -22,6 +22,7 @@ from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder
+from node.state.rules.networks import ISOLATION_SETTING
 from node.state.site_access import CREATORS, CREATORS_SETTING
 from node.state.tables.accounts import ACCESS_MODE_SETTING, PROVIDER_SETTING, SECURITY_SETTING
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
@@ -52,6 +53,7 @@ DEFAULTS = {
     "help.enabled": "true",
     HOST_IMAGE: IMAGE,
     IMAGE_SETTING: DEFAULT_BALANCER_IMAGE,
+    ISOLATION_SETTING: "false",
     docker_access.SETTING: docker_access.DEFAULT,
     move_delay.SETTING: str(move_delay.DEFAULT),
     password_rule.SETTING: str(password_rule.DEFAULT_MIN_LENGTH),
@@ -69,6 +71,8 @@ PUBLIC = frozenset({
     "rancher.compose.windows.url", "rancher.server.image", "vm.enabled", CREATORS_SETTING,
 })  # fmt: skip
 """Settings that all callers may read."""
+_OPTIONS = {CREATORS_SETTING: CREATORS, ISOLATION_SETTING: ("false", "true")}
+"""The valid values of the settings that are a choice."""
 _URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
 """A valid `api.host`.  The URL is part of the join command, so it must have no shell syntax."""
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:/@-]*\Z")
@@ -121,8 +125,8 @@ def read_api_host(value: str) -> str | None:
 
 
 def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
-    if value and name == CREATORS_SETTING and value not in CREATORS:
-        raise ApiError("InvalidOption", f"{name} is {' or '.join(CREATORS)}", field="value")
+    if value and name in _OPTIONS and value not in _OPTIONS[name]:
+        raise ApiError("InvalidOption", f"{name} is {' or '.join(_OPTIONS[name])}", field="value")
     return write_url_setting(call, value or "") if name == URL_SETTING else _set(name, value)
 
 

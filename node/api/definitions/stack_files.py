@@ -46,7 +46,7 @@ from node.state.units import launches_of
 if TYPE_CHECKING:
     from node.compose.plan import PlanEntry, PlanError
 
-    _Plan = tuple[list[PlanEntry], tuple[str, ...]]
+    _Plan = tuple[Project, list[PlanEntry], tuple[str, ...]]
 
 MAX_SERVICES = 200
 """Most services in a stack's compose files."""
@@ -99,7 +99,7 @@ def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
 def _plan(
     stack: Stack | CreateStack, files: StackFiles, secrets: StackSecrets, rows: Sequence[Service], start: bool
 ) -> "_Plan":
-    """Return the plan and the warnings of the files; it runs in a thread."""
+    """Return the project, the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
     state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
@@ -117,10 +117,11 @@ def _plan(
     own = (each for each in state.certificates.values() if each.environment_id == stack.environment_id)
     certificates = {each.name: each.id for each in own if each.removed is None}
     try:
-        plan = plan_project(project, RunningStack(running, certificates=certificates), options)
+        is_isolated = stack.is_isolated if isinstance(stack, Stack) else None
+        plan = plan_project(project, RunningStack(running, certificates=certificates, is_isolated=is_isolated), options)
         for planned in plan:
             planned.wanted = planned.wanted and _resolve_balancer(planned.wanted, state, certificates)
-        return plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
+        return project, plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None
 
@@ -166,14 +167,18 @@ def _port_searches(service: ComposeService) -> int:
     return sum(len({port.bind for port in own if port.bind or port.public is None}) for own in ports)
 
 
-async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
+async def with_services(call: Call, command: CreateStack, data: Input) -> CreateStack:
     """Parse the compose files in `command`, and return it with their services, links and secrets filled in.
 
-    With `start`, the services are started as well as created.
+    `data` is the request's body. Its field `isolated` takes precedence over the files.
     """
     secrets = StackSecrets(call, command.environment_id, command.name)
     command = msgspec.structs.replace(command, variables=await secrets.extract_passwords(command, {}))
-    plan, warnings = await off_loop(lambda: _plan(command, command, secrets, (), start))
+    project, plan, warnings = await off_loop(
+        lambda: _plan(command, command, secrets, (), bool(data.get("startOnCreate")))
+    )
+    if data.get("isolated") is None and project.isolates_new_stack is not None:
+        command = msgspec.structs.replace(command, is_isolated=project.isolates_new_stack)
     command = msgspec.structs.replace(command, secrets=await secrets.sealed())
     services, routes = tuple(_created(call, plan)), _routes(plan)
     links = {name: own for name, own in _links(plan).items() if own or name in routes}
@@ -194,7 +199,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in REMOVAL_STATES]
     secrets = StackSecrets(call, row.environment_id, row.name, row.id)
     files = msgspec.structs.replace(files, variables=await secrets.extract_passwords(files, row.variables))
-    plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, start=True))
+    project, plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, start=True))
     await off_loop(lambda: _check_reused_inputs(row, data, rows, plan))
     return UpgradeStack(
         id=row.id,
@@ -204,6 +209,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         links=_links(plan),
         routes=_routes(plan),
         secrets=await secrets.sealed(),
+        is_isolated=None if project.is_isolated == row.is_isolated else project.is_isolated,
     )
 
 
@@ -253,6 +259,8 @@ def _changes(
             if "upgrade" in each.steps:
                 yield UpgradeService(id=id_, launch=config.launch, sidekicks=config.sidekicks, **pace)
             fields = {name: getattr(config, name) for step in each.steps for name in _UPDATED.get(step, ())}
+            if each.changes_networks:
+                fields["networks"] = config.networks
             if fields:
                 yield UpdateService(id=id_, **fields)
 

@@ -40,6 +40,7 @@ from node.commands import (
 )
 from node.http.server.errors import ApiError
 from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
+from node.state.rules.networks import ISOLATION_SETTING
 from node.state.service_states import OPEN_UPGRADE_STATES, states_allowing, upgrade_state
 from node.state.tables.redeploys import next_number
 
@@ -71,6 +72,7 @@ def _values(call: Call, row: Stack) -> Values:
         "environment": row.variables or None,
         "externalId": row.external_id,
         "healthState": _health_of(services, conditions),
+        "isolated": row.is_isolated,
         "previousEnvironment": row.previous and (row.previous.variables or None),
         "previousExternalId": row.previous and row.previous.external_id,
         "rancherCompose": row.rancher_compose,
@@ -122,10 +124,16 @@ def _create(call: Call, data: Input) -> Creation:
         variables=data.get("environment") or {},
         docker_compose=data.get("dockerCompose") or None,
         rancher_compose=data.get("rancherCompose") or None,
+        is_isolated=_is_isolated_by_default(call, data) if data.get("isolated") is None else data["isolated"],
     )
     if not (data.get("dockerCompose", "") + data.get("rancherCompose", "")).strip():
         return Creation(command)
-    return Creation(lambda access: with_services(call, command, start=bool(data.get("startOnCreate"))))
+    return Creation(lambda access: with_services(call, command, data))
+
+
+def _is_isolated_by_default(call: Call, data: Input) -> bool:
+    is_from_catalog = (data.get("externalId") or "").startswith("catalog://") and call.state.feature_level >= 5
+    return is_from_catalog or call.state.settings.get(ISOLATION_SETTING) == "true"
 
 
 def _upgrade(call: Call, row: Stack, data: Input) -> Deferred:
@@ -133,7 +141,11 @@ def _upgrade(call: Call, row: Stack, data: Input) -> Deferred:
 
 
 def _update(call: Call, row: Stack, data: Input) -> UpdateStack:
-    return UpdateStack(id=row.id, name=data.get("name"), description=text_or_keep(data, "description"))
+    # Clients send back what they have read, also to a cluster that lacks this feature.
+    is_isolated = None if data.get("isolated") == row.is_isolated else data.get("isolated")
+    return UpdateStack(
+        id=row.id, name=data.get("name"), description=text_or_keep(data, "description"), is_isolated=is_isolated
+    )
 
 
 def _remove(call: Call, row: Stack, data: Input | None = None) -> RemoveStack:
@@ -157,6 +169,14 @@ _FIELDS = {
     "environment": define("map[string]", CREATE),
     "externalId": define("string", CREATE | NULLABLE, max_length=128),
     "healthState": define("string", NULLABLE, max_length=128),
+    "isolated": define(
+        "boolean",
+        CREATE | UPDATE | NULLABLE,
+        description=(
+            "whether only shared networks, links, load balancers and published ports lead to the stack's containers; "
+            f"by default true for catalog templates, for files that declare networks, and with `{ISOLATION_SETTING}`"
+        ),
+    ),
     "name": define(
         "string", CREATE | UPDATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS
     ),

@@ -42,6 +42,8 @@ class DnsAnswer:
     message: DNSRecord | None
     source: str
     """Where the response came from, or the error if there is no response."""
+    blocked: dict[str, str]
+    """The answered addresses to which the container may not connect, each with the reason."""
 
     @property
     def result(self) -> str:
@@ -83,7 +85,7 @@ class DnsAnswer:
 def lookup(session: ApiSession, name: str, container: str, qtype: str | None, messages: bool) -> int:
     """Look up NAME as a container does: with its resolv.conf, from its network.
 
-    Exits with 1 if no server knows the name.
+    Exits with 1 if no server knows the name, or if the isolation of a stack keeps the container from connecting.
     """
     found = find_running(session, container)
     check_role(session, "container", found, "lookup")
@@ -94,6 +96,9 @@ def lookup(session: ApiSession, name: str, container: str, qtype: str | None, me
         click.echo("\n\n".join(f";; {each.server}: {each.source}\n{each.message or ''}" for each in answers))
     else:
         _show(session, answers)
+    if answers and (blocked := answers[-1].blocked):
+        why, _, advice = next(iter(blocked.values())).partition(": ")
+        raise CliError(f"{name} resolves, but {found.names[0]} cannot connect to {', '.join(blocked)}", why, advice)
     return 0 if answers and answers[-1].message is not None and answers[-1].message.rr else FAILED
 
 
@@ -150,17 +155,18 @@ class _ContainerResolver:
             "container", self._container_id, "lookup", {"query": base64.b64encode(query).decode()}
         )
         self.resolv_conf = str(response["resolvConf"])
-        return [self._read(name, each, response["forwardsTo"], is_ours=is_ours) for each in response["tries"]]
+        return [self._read(name, each, response, is_ours=is_ours) for each in response["tries"]]
 
-    def _read(self, name: str, attempt: Json, forwards_to: Sequence[str], *, is_ours: bool) -> DnsAnswer:
+    def _read(self, name: str, attempt: Json, response: Json, *, is_ours: bool) -> DnsAnswer:
         message, source = None, str(attempt["error"] or "")
         if attempt["answer"]:
             try:
                 message = DNSRecord.parse(base64.b64decode(attempt["answer"]))
-                source = self._source(str(attempt["server"]), message, forwards_to, is_ours=is_ours)
+                source = self._source(str(attempt["server"]), message, response["forwardsTo"], is_ours=is_ours)
             except DNSError as error:
                 source = f"its answer cannot be read: {error}"
-        return DnsAnswer(name, str(attempt["server"]), float(attempt["milliseconds"]), message, source)
+        blocked = response.get("blocked", {}) if message else {}
+        return DnsAnswer(name, str(attempt["server"]), float(attempt["milliseconds"]), message, source, blocked)
 
     def _source(self, server: str, message: DNSRecord, forwards_to: Sequence[str], *, is_ours: bool) -> str:
         if server != NAMESERVER_ADDRESS:
@@ -197,6 +203,7 @@ def _as_json(answer: DnsAnswer) -> Json:
         "server": answer.server,
         "source": answer.source,
         "result": answer.result,
+        "blocked": answer.blocked,
         "code": answer.code or None,
         "milliseconds": answer.milliseconds,
         "records": [

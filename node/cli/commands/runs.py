@@ -32,6 +32,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 PROGRESS_DELAY = 2.0
 """Seconds to wait before printing why a container is not ready."""
+NETWORKS_OF_LABEL = "corral.networks_of"
 ONE_OFF_LABEL = "corral.one_off"
 """The label that marks a one-off container; the value `remove` makes the cluster delete it when it exits.
 
@@ -79,7 +80,7 @@ def run_options(func: F) -> F:
 @click.option("--tty", "-t", is_flag=True, help="Allocate a terminal.")
 @click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run the container on.")
 @click.option(
-    "--stack", metavar="STACK", shell_complete=complete_names("stack"), help="Resolve service names within this stack."
+    "--stack", metavar="STACK", shell_complete=complete_names("stack"), help="Use this stack's names and networks."
 )
 @run_options
 @click.argument("image")
@@ -101,7 +102,8 @@ def command(
     if host is not None:
         body["requestedHostId"] = session.find("host", host).id
     if stack is not None:
-        body["dnsSearch"] = [_domain_of(session.find("stack", stack).names[0])]
+        stack = session.find("stack", stack).names[0]
+        body |= {"dnsSearch": [_domain_of(stack)], "labels": {NETWORKS_OF_LABEL: stack, **body.get("labels", {})}}
     return run_container(session, body, **own)
 
 
@@ -120,6 +122,7 @@ def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...],
     body = {name: value for name, value in launch.items() if name not in _SERVICE_ONLY_FIELDS and value is not None}
     body["environment"] = (launch.get("environment") or {}) | read_pairs(variables, "--env", session.variables)
     body["dnsSearch"] = [_domain_of(service.names[0].partition("/")[0]), *(launch.get("dnsSearch") or ())]
+    body["labels"] = {NETWORKS_OF_LABEL: service.names[0]}
     hosts = [each.row["hostId"] for each in containers_of(session, service) if each.row["state"] not in REMOVAL_STATES]
     body |= {"requestedHostId": hosts[0]} if hosts else {}
     return body | ({"command": list(words)} if words else {})

@@ -10,6 +10,7 @@ from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
+from node.cli.finding import check_isolated
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
 from node.cli.names import MAX_LISTED, REMOVED_STATES, NamedRow
@@ -43,11 +44,13 @@ def ls(session: ApiSession) -> None:
     """List the stacks of the environment."""
     rows = session.list("stack", include="services")
     later = _upgrades_of(session, rows)
+    has_isolated = any(row.get("isolated") for row in rows)
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row["name"]),
         Column("STATE", state_of, is_state=True),
         Column("SERVICES", lambda row: sum(each["state"] not in REMOVED_STATES for each in row.get("services") or ())),
+        *([Column("ISOLATED", lambda row: "yes" if row["isolated"] else "no")] if has_isolated else []),
         *([Column("UPGRADE", lambda row: row.get("upgradeAvailable", ""))] if later else []),
         Column("MESSAGE", message_of, is_whole=True),
         age_column(),
@@ -68,18 +71,48 @@ def _upgrades_of(session: ApiSession, stacks: list[Json]) -> dict[str, Json]:
     return {stack_id: {"upgradeAvailable": version} for stack_id, version in found.items()}
 
 
+_isolated_option = click.option(
+    "--isolated/--no-isolated",
+    default=None,
+    help="Whether only shared networks, links, load balancers and published ports lead to its containers.",
+)
+
+
 @command.command("create", examples=("node stack create web", 'node stack create web --description "the shop"'))
 @click.argument("name")
 @click.option("--description", help="Description.")
+@_isolated_option
 @wait_options()
 @connection_options()
 @pass_session
-def create(session: ApiSession, name: str, description: str | None) -> None:
+def create(session: ApiSession, name: str, description: str | None, isolated: bool | None) -> None:
     """Create an empty stack."""
     body = {"name": check_name(name, "stack")} | ({"description": description} if description else {})
-    made = session.client.post(session.path("stack"), body)
+    made = session.client.post(session.path("stack"), body | ({} if isolated is None else {"isolated": isolated}))
+    check_isolated(made, isolated)
     wait_for(session, [Goal("stack", name, made["id"])])
     session.printer.one(made, f"{made['id']}  {name}")
+
+
+@command.command("update", examples=("node stack update shop --isolated", 'node stack update web --description "old"'))
+@click.argument("stack", shell_complete=complete_names("stack"))
+@click.option("--description", help="Description.")
+@_isolated_option
+@output_options()
+@connection_options()
+@pass_session
+def update(session: ApiSession, stack: str, description: str | None, isolated: bool | None) -> None:
+    """Change the description of a stack, or isolate it from other stacks.
+
+    No container restarts. Isolation also ends open connections, so first link the services of other stacks that use
+    this one. `node dns lookup` tells whether a name is closed to a container.
+    """
+    body = {name: each for name, each in (("description", description), ("isolated", isolated)) if each is not None}
+    if not body:
+        raise click.UsageError("nothing to change: give --isolated, --no-isolated or --description")
+    row = session.client.put(session.path("stack", session.find("stack", stack).id), body)
+    check_isolated(row, isolated)
+    session.printer.one(row, f"updated {row['name']}")
 
 
 @command.command("inspect", examples=("node stack inspect web", "node stack inspect web --format '{{.state}}'"))

@@ -12,6 +12,7 @@ import msgspec
 from node.cli.commands.pulls import check_pulled, has_other_build, wait_for_pull
 from node.cli.compose.jobs import Job, errors_about, run_jobs
 from node.cli.compose.report import Report
+from node.cli.compose.routing import networks_body
 from node.cli.compose.stack import (
     RemoteStack,
     busy_service_advice,
@@ -102,6 +103,7 @@ class Deployment:
         self._create(plan, self.report.debug if starts else self.report.info)
         if not starts:
             return
+        self._apply_networks(plan)
         before_start()
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
@@ -117,6 +119,15 @@ class Deployment:
         for each in services:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
+
+    def _apply_networks(self, plan: Sequence[PlanEntry]) -> None:
+        """Change all networks before any service starts: a service may need its peers in order to become healthy."""
+        for each in plan:
+            with errors_about(each.kind, each.name):
+                if each.wanted and each.changes_networks:
+                    self.stack.update(each.name, networks_body(each.wanted.config))
+                elif each.kind == "stack" and each.steps:
+                    self.stack.set_isolated(bool(self.project.is_isolated))
 
     def _release_domains(self, plan: Sequence[PlanEntry]) -> None:
         """Remove domains from their current service if the plan moves them to another: a domain has one owner."""
@@ -168,7 +179,7 @@ class Deployment:
                     elif each.kind == "service" and "remove" not in each.steps:
                         say(self._event(each.name, "Creating"))
                         if each.wanted and "create" in each.steps:
-                            self.stack.create(each.wanted)
+                            self.stack.create(each.wanted, isolated=self.project.isolates_new_stack)
                         say(self._event(each.name, "Created"))
             for each in plan:
                 if each.wanted and "create" in each.steps:

@@ -13,7 +13,7 @@ import msgspec
 
 from node.api.calls.ids import parse_id
 from node.compose.project import ComposeService
-from node.model import BalancerConfig, ExternalTarget, HealthCheck, PortRule, Stickiness
+from node.model import BalancerConfig, ExternalTarget, HealthCheck, PortRule, ServiceConfig, ServiceNetwork, Stickiness
 from node.state.traffic.domains import format_domain, parse_domain
 
 Json = dict[str, Any]
@@ -70,12 +70,23 @@ def routing_fields(row: Json) -> dict[str, Any]:
     return {
         "has_vip": bool(row.get("assignServiceIpAddress")),
         "backup": row.get("backup"),
+        "networks": tuple(map(_network, row.get("networks") or ())),
         "domains": tuple(map(parse_domain, row.get("domains") or ())),
         "selector_link": row.get("selectorLink") or "",
         "selector_container": row.get("selectorContainer") or "",
         "balancer": _balancer(row) if row["kind"] == "loadBalancerService" else None,
         "external": _external(row) if row["kind"] == "externalService" else None,
     }
+
+
+def networks_body(config: ServiceConfig) -> Json:
+    """Return the `networks` field of an API request."""
+    own = config.networks
+    return {"networks": [{"name": one.name, "sharedName": one.shared_name, "internal": one.is_internal} for one in own]}
+
+
+def _network(body: Json) -> ServiceNetwork:
+    return ServiceNetwork(name=body["name"], shared_name=body["sharedName"] or "", is_internal=body["internal"])
 
 
 def _external(row: Json) -> ExternalTarget:

@@ -13,8 +13,9 @@ import msgspec
 
 from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
-from node.cli.compose.routing import routing_body, routing_fields, rules_body, strip_type_and_nulls
+from node.cli.compose.routing import networks_body, routing_body, routing_fields, rules_body, strip_type_and_nulls
 from node.cli.errors import CliError
+from node.cli.finding import check_isolated
 from node.cli.inputs import read_restart
 from node.cli.names import REMOVAL_STATES
 from node.cli.session import ApiSession
@@ -87,7 +88,8 @@ class RemoteStack:
         leads_out = any("/" in target for each in project.services.values() for target in each.targets)
         targets = {name.lower() for name in self._qualified_names.values()} if leads_out else ()
         has_certificates = any(each.routes.all_certificates for each in project.services.values())
-        return RunningStack(services, secrets, targets, self._certificates if has_certificates else ())
+        is_isolated = None if self.row is None else bool(self.row.get("isolated"))
+        return RunningStack(services, secrets, targets, self._certificates if has_certificates else (), is_isolated)
 
     def configs(self) -> list[ServiceConfig]:
         """Return the configuration of each service, parsed from its cached row."""
@@ -178,15 +180,28 @@ class RemoteStack:
                 return identity
         raise self.explain(PlanError("no link target", target))
 
-    def create(self, service: ComposeService) -> None:
-        """Create a service, which stays inactive, and the stack if that is missing."""
+    def set_isolated(self, is_isolated: bool) -> None:
+        """Turn the isolation of the existing stack on or off."""
+        assert self.row is not None
+        self._report.info(f"{'Isolating' if is_isolated else 'Ending the isolation of'} stack {self.name}")
+        self.row = row = self.session.client.put(self.session.path("stack", self.row["id"]), {"isolated": is_isolated})
+        check_isolated(row, is_isolated)
+
+    def create(self, service: ComposeService, *, isolated: bool | None = None) -> None:
+        """Create a service, which stays inactive, and the stack if that is missing.
+
+        `isolated` applies to a new stack; with None, the cluster's setting decides.
+        """
         config = service.config
         if self.row is None:
             self._report.info(f"Creating stack {self.name}")
-            self.row = self.session.client.post(self.session.path("stack"), {"name": self.name})
+            self.row = self.session.client.post(self.session.path("stack"), {"name": self.name, "isolated": isolated})
+            check_isolated(self.row, isolated)
+            if self.row.get("isolated"):
+                self._report.info(f"Stack {self.name} is isolated: other stacks need a link or a shared network")
         self._report.info(f"Creating service {config.name}")
         body = {"environmentId": self.row["id"], "name": config.name, **service_body(config)}
-        body |= {name: value for name, value in self._routing(service).items() if value}
+        body |= {name: value for name, value in (self._routing(service) | networks_body(config)).items() if value}
         if KINDS[config.kind].has_containers:
             body |= {"scale": config.scale, "retainIp": config.retain_ip}
             body |= {"upgradePace": upgrade_strategy_body(service)} if service.strategy.default_pace else {}

@@ -70,6 +70,10 @@ DIFFERENCES = (
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
     ("type (recoverInput|recoveryPlan)", "a cluster without a central server can lose its majority"),
     (r"\w+Upgrade\w* field extra abandonData", "an upgrade leaves data behind only with a person's word"),
+    (
+        r"type serviceNetwork|(service|loadBalancerService) field extra networks|environment field extra isolated",
+        "isolated stacks and their networks",
+    ),
     (r"type portRule|loadBalancerService field extra portRules", "the rules of a balancer, as in Rancher 1.2"),
     (r"loadBalancerService field extra builtIn", "the balancer that serves domains"),
     (

@@ -163,3 +163,18 @@ async def test_key_for_a_stack_gets_neither_private_keys_nor_the_requests_of_oth
     labelled = {"name": "thief", "launchConfig": {**PLAIN, "labels": {"app": "bank"}}}
     for what, body in (("loadbalancerservices", {"name": "lb"}), ("services", labelled)):
         assert (await site.ask("POST", what, {**body, "environmentId": own})).status == 403
+
+
+async def test_key_for_a_stack_opens_no_way_into_other_stacks_but_keeps_those_of_members(site: Site) -> None:
+    bank = await site.world.root.make(f"{INSIDE}/environments", {"name": "bank", "isolated": True})
+    db = await site.world.root.make(
+        f"{INSIDE}/services", {"name": "db", "environmentId": bank["id"], "launchConfig": PLAIN}
+    )
+    given = {"name": "edge", "sharedName": "edge"}
+    assert (await site.ask("PUT", "mine", {"networks": [given]})).status < 300
+    await use_new_key(site, stackId=site.made["stack free"]["id"])
+    foreign = {"networks": [{"name": "a", "sharedName": "bank_default"}]}
+    for body in (foreign, {"selectorLink": "a"}, {"selectorContainer": "a"}):
+        assert (await site.ask("PUT", "mine", body)).status == 403
+    assert (await site.ask("POST", "mine?addservicelink", {"serviceLink": {"serviceId": db["id"]}})).status == 403
+    assert (await site.ask("PUT", "mine", {"networks": [given, {"name": "back"}]})).status < 300

@@ -189,9 +189,8 @@ class _Conversion:
         for section in ("volumes", "networks", "configs", "secrets"):
             top[section] = top.get(section) or {}
         top["networks"].pop(_NETWORK, None)
-        # With a name of its own, a volume would be shared by all stacks from this template.
-        for key, each in top["volumes"].items():
-            top["volumes"][key] = {name: one for name, one in (each or {}).items() if name not in ("name", "external")}
+        for section in ("volumes", "networks"):
+            top[section] = {key: _without_name(each or {}) for key, each in top[section].items()}
         for each in (*top["configs"].values(), *top["secrets"].values()):
             if (path := self._dokploy_path(each.get("file", ""))) in self._files:
                 each["content"] = self._variables.for_compose(self._files[path])
@@ -346,3 +345,8 @@ def _pairs(entry: Mapping[str, Any] | list[Any] | None) -> Json:
     if not isinstance(entry, list):
         return dict(entry or {})
     return {name: value if equals else None for name, equals, value in (str(each).partition("=") for each in entry)}
+
+
+def _without_name(settings: dict[str, Any]) -> dict[str, Any]:
+    """Return a volume or network without a name of its own, by which all stacks from the template would share it."""
+    return {key: each for key, each in settings.items() if key not in ("name", "external")}

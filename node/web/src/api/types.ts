@@ -689,6 +689,7 @@ export interface DisableSecondFactorInput extends Resource {
 }
 
 export interface DnsLookup extends Resource {
+  readonly blocked: Readonly<Record<string, string>>;
   readonly forwardsTo: readonly string[];
   readonly resolvConf: string;
   readonly tries: readonly unknown[];
@@ -783,6 +784,7 @@ export interface Environment extends Resource {
   readonly environment: Readonly<Record<string, string>>;
   readonly externalId: string | null;
   readonly healthState: string | null;
+  readonly isolated: boolean | null;
   readonly kind: string | null;
   readonly name: string | null;
   readonly outputs: Readonly<Record<string, string>> | null;
@@ -1389,6 +1391,7 @@ export interface LoadBalancerService extends Resource {
   readonly loadBalancerConfig: LoadBalancerConfig | null;
   readonly metadata: Readonly<Record<string, unknown>> | null;
   readonly name: string | null;
+  readonly networks: readonly ServiceNetwork[] | null;
   readonly portRules: readonly PortRule[] | null;
   readonly publicEndpoints: readonly PublicEndpoint[] | null;
   readonly removed: string | null;
@@ -2055,6 +2058,7 @@ export interface Service extends Resource {
   readonly launchVersion: number | null;
   readonly metadata: Readonly<Record<string, unknown>> | null;
   readonly name: string | null;
+  readonly networks: readonly ServiceNetwork[] | null;
   readonly publicEndpoints: readonly PublicEndpoint[] | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
@@ -2142,6 +2146,12 @@ export interface ServiceLink extends Resource {
   readonly name: string | null;
   readonly serviceId: string;
   readonly uuid: string;
+}
+
+export interface ServiceNetwork extends Resource {
+  readonly internal: boolean;
+  readonly name: string;
+  readonly sharedName: string | null;
 }
 
 export interface ServicePlacement extends Resource {
