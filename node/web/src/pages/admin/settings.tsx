@@ -22,6 +22,11 @@ const words = speak(
       "Administrators, and owners of environments with host privileges, may use a host's Docker, which is root there.",
     "environment.creators": "Who may create environments",
     "environment.creatorsSays": "A user's environment runs nothing until an administrator adds a host to it.",
+    "stack.isolated": "Isolation of new stacks",
+    "stack.isolatedSays":
+      "Other stacks reach an isolated stack only by a link or a shared network. Existing stacks do not change.",
+    someStacks: "from the catalog, or with networks",
+    allStacks: "all",
     admins: "administrators",
     users: "all users",
     true: "allowed",
@@ -58,6 +63,10 @@ const words = speak(
     "host.dockersocketSays": "管理员以及允许主机特权的环境的所有者可以使用主机上的 Docker，因此拥有那里的 root 权限。",
     "environment.creators": "谁可以创建环境",
     "environment.creatorsSays": "在管理员添加主机之前，用户创建的环境不会运行任何东西。",
+    "stack.isolated": "新应用栈的隔离",
+    "stack.isolatedSays": "其他应用栈只能通过链接或共享网络访问已隔离的应用栈。现有应用栈不受影响。",
+    someStacks: "来自应用商店或声明了网络的",
+    allStacks: "全部",
     admins: "管理员",
     users: "所有用户",
     true: "允许",
@@ -90,6 +99,7 @@ const OWN = [
   "api.host",
   "host.dockersocket",
   "environment.creators",
+  "stack.isolated",
   "host.move.delay.seconds",
   "alert.delay.seconds",
   "password.min.length",
@@ -99,9 +109,13 @@ const OWN = [
   "acme.email",
   "acme.ca",
 ] as const;
-const CHOICES: Readonly<Record<string, readonly ("true" | "false" | "admins" | "users")[]>> = {
-  "host.dockersocket": ["true", "false"],
-  "environment.creators": ["admins", "users"],
+/** The values of each setting that is a choice, with the keys of their labels. */
+const CHOICES: Readonly<
+  Record<string, Record<string, "true" | "false" | "admins" | "users" | "someStacks" | "allStacks">>
+> = {
+  "host.dockersocket": { true: "true", false: "false" },
+  "environment.creators": { admins: "admins", users: "users" },
+  "stack.isolated": { false: "someStacks", true: "allStacks" },
 };
 /** Access control has a page of its own, and backups are on that of the cluster. */
 const ELSEWHERE = /^(api\.auth|api\.security|backup)\./;
@@ -182,7 +196,7 @@ export function SettingForm({ row, label, hint, after }: OneProps) {
     <form class={hint ? "card stack" : "stack"} onSubmit={submit} aria-label={label}>
       <fieldset disabled={!mayCreate("setting")}>
         {choices ? (
-          <Choice {...field} options={choices.map((value) => ({ value, label: words[value] }))} />
+          <Choice {...field} options={Object.entries(choices).map(([value, key]) => ({ value, label: words[key] }))} />
         ) : row.name === "acme.ca" ? (
           <Lines
             {...field}

@@ -126,6 +126,7 @@ function bodyOf(value: Draft, parts: readonly Part[], original: Service | null) 
     selectorLink: value.selectorLink.trim() || null,
     selectorContainer: value.selectorContainer.trim() || null,
     ...(original?.metadata && { metadata: original.metadata }),
+    ...(original?.networks && { networks: original.networks }),
     ...(original?.dependsOn && { dependsOn: original.dependsOn }),
     launchConfig,
     secondaryLaunchConfigs: sidekicks.map((each, at) => ({ ...each, name: parts[at + 1]?.name.trim() })),

@@ -1,5 +1,6 @@
-/** What is asked before stacks are stopped or deleted: one, or several that were chosen in the list. */
-import { post, remove } from "../../api/client.ts";
+/** What is asked before stacks are isolated, stopped or deleted: one, or several that were chosen in the list. */
+import { useState } from "preact/hooks";
+import { post, put, remove } from "../../api/client.ts";
 import type { Environment } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { Ask } from "../../parts/dialog.tsx";
@@ -22,6 +23,15 @@ export const stackWords = speak(
     deleteSays: (services: number, containers: number) =>
       `${common.countServices(services)} and ${common.countContainers(containers)} go with it, and what the containers have written outside of volumes. Volumes with data stay on the hosts; a new stack finds those that have a name, and no others.`,
     deleteEmpty: "There are no services in it.",
+    isolated: "isolated",
+    isolatedSays: "Only shared networks, links, load balancers and published ports lead to its containers.",
+    isolate: "Isolate",
+    isolateTitle: (what: string) => `Isolate ${what}?`,
+    isolateSays:
+      "Other connections end at once, so first link the services that use this stack. No container restarts.",
+    open: "End isolation",
+    openTitle: (what: string) => `End the isolation of ${what}?`,
+    openSays: "Every container of the environment can then reach its containers, and its networks keep nothing apart.",
   },
   {
     countStacks: (n: number) => `${n} 个应用栈`,
@@ -32,6 +42,14 @@ export const stackWords = speak(
     deleteSays: (services: number, containers: number) =>
       `${common.countServices(services)}和 ${common.countContainers(containers)}将一并删除，包括容器在卷以外写入的数据。有数据的卷会保留在主机上；新应用栈只能找到其中的命名卷。`,
     deleteEmpty: "其中没有服务。",
+    isolated: "已隔离",
+    isolatedSays: "只能通过共享网络、链接、负载均衡和发布的端口访问其容器。",
+    isolate: "隔离",
+    isolateTitle: (what: string) => `隔离 ${what}？`,
+    isolateSays: "其他连接将立即中断，请先为使用此应用栈的服务添加链接。容器不会重启。",
+    open: "解除隔离",
+    openTitle: (what: string) => `解除 ${what} 的隔离？`,
+    openSays: "之后环境中的所有容器都能访问其容器，其网络不再起隔离作用。",
   },
 );
 
@@ -54,6 +72,18 @@ export function StopStack({ stacks, onClose }: Props) {
   return (
     <Ask title={stackWords.stopTitle(nameOf(stacks))} verb={common.stop} onClose={onClose} act={act}>
       <p>{stackWords.stopSays(...countAll(stacks))}</p>
+    </Ask>
+  );
+}
+
+export function ToggleIsolation({ stack, onClose }: { stack: Environment; onClose: () => void }) {
+  // Fixed when the dialog opens, so that a change by someone else does not reverse the question.
+  const [isolated] = useState(!stack.isolated);
+  const title = (isolated ? stackWords.isolateTitle : stackWords.openTitle)(nameOf([stack]));
+  const act = () => put(stack.links["self"] ?? "", { isolated });
+  return (
+    <Ask title={title} verb={isolated ? stackWords.isolate : stackWords.open} onClose={onClose} act={act}>
+      <p>{isolated ? `${stackWords.isolatedSays} ${stackWords.isolateSays}` : stackWords.openSays}</p>
     </Ask>
   );
 }

@@ -27,7 +27,7 @@ import { FirstDomain } from "../services/service-domains.tsx";
 import { otherKinds, ServiceMenu, servicePath } from "../services/service-menu.tsx";
 import { Ways } from "../services/service-upgrade.tsx";
 import { Compose } from "./stack-compose.tsx";
-import { DeleteStack, StopStack } from "./stack-dialogs.tsx";
+import { DeleteStack, StopStack, stackWords, ToggleIsolation } from "./stack-dialogs.tsx";
 import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 
 const words = speak(
@@ -113,7 +113,7 @@ export default function StackPage({ params }: PageProps) {
   );
 }
 
-type Window = "copy" | "edit" | "stop" | "delete" | null;
+type Window = "copy" | "edit" | "isolation" | "stop" | "delete" | null;
 
 function Head({ stack, services }: { stack: Environment; services: readonly Service[] }) {
   const [window, setWindow] = useState<Window>(null);
@@ -129,6 +129,11 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
       </nav>
       <h1>{stack.name}</h1>
       <State row={stack} says />
+      {stack.isolated && (
+        <span class="tag" title={stackWords.isolatedSays}>
+          {stackWords.isolated}
+        </span>
+      )}
       <div class="push">
         {activateservices && services.some((each) => each.actions["activate"]) && (
           <ActionButton act={() => post(activateservices)}>{words.startAll}</ActionButton>
@@ -145,6 +150,12 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
             isOpen && update ? { label: `${common.edit}…`, act: () => setWindow("edit") } : null,
             isOpen && upgrade
               ? { label: words.fromFiles, href: inEnvironment(`apps/stacks/${stack.id}/upgrade`) }
+              : null,
+            isOpen && update
+              ? {
+                  label: `${stack.isolated ? stackWords.open : stackWords.isolate}…`,
+                  act: () => setWindow("isolation"),
+                }
               : null,
             ...(isOpen ? otherKinds(stack.id) : []),
             { label: copyAsTitle(), isLocal: true, act: () => setWindow("copy") },
@@ -164,6 +175,7 @@ function Head({ stack, services }: { stack: Environment; services: readonly Serv
         />
       )}
       {window === "edit" && <EditNames row={stack} onClose={close} />}
+      {window === "isolation" && <ToggleIsolation stack={stack} onClose={close} />}
       {window === "stop" && <StopStack stacks={[stack]} onClose={close} />}
       {window === "delete" && (
         <DeleteStack stacks={[stack]} onClose={close} onDone={() => go(inEnvironment("apps/stacks"))} />
