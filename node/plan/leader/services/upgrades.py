@@ -306,14 +306,25 @@ def _begin(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Sl
             plan.was_truncated = True
             return None
         if slot.wanted is not None:
-            why = f"{service.name} is rolled back"
-            plan.emit(SetContainerDesired(id=slot.wanted.id, desired="running", why=why))
+            plan.emit(_bring_back(plan, service, slot.wanted, slot.other))
             continue
         placement = _place(plan, service, upgrade, slot.other)
         if isinstance(placement, Unschedulable):
             return placement.why
         add_unit(plan, service, slot.number, placement, f"{service.name} is {service.state}")
     return None
+
+
+def _bring_back(plan: PlanBuilder, service: Service, kept: Container, other: Container | None) -> SetContainerDesired:
+    """Start a container that was kept for a rollback, unless its slot's data may now be on another host.
+
+    In that case remove it, so that it is created again beside the data.
+    """
+    if service.state == "rolling-back" and other is not None and other.host_id != kept.host_id:
+        have_run = (part for part in plan.allocations.unit_of(other) if part.seen.starts)
+        if may_leave_data(have_run, service.launch, service.sidekicks) and not why_unit_stays(plan, kept):
+            return removal(kept, f"{other.title} may have written data on another host")
+    return SetContainerDesired(id=kept.id, desired="running", why=f"{service.name} is rolled back")
 
 
 def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container | None) -> Placement | Unschedulable:

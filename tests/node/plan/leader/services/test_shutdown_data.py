@@ -164,3 +164,24 @@ def test_server_that_restarts_only_on_failure_starts_again() -> None:
 def test_container_whose_data_may_be_lost_leaves_without_a_gap() -> None:
     states = history(started(labels=DISPOSABLE), DRAIN, saves=True)
     assert (running(states[-1]), all(map(running, states))) == ([(2, {})], True)
+
+
+def test_rollback_recreates_the_old_version_beside_the_volume_of_the_new_one() -> None:
+    upgraded = history(started(), CLOSE, NEWER)[-1]
+    states = history(upgraded, OPEN, c.RollBackUpgrade(id=1))
+    assert {host for state in states for host, _ in running(state)} == {2}
+    (row,) = live(states[-1])
+    assert (row.launch, states[-1].services[1].state) == (launch(), "active")
+    created = next(
+        state for state in states if row.id in state.containers and state.containers[row.id].seen.external_id
+    )
+    assert created.containers[2].desired == "running", "the engine takes the volume from the existing container"
+
+
+@pytest.mark.parametrize("saves", [False, True])
+def test_rollback_leaves_a_closed_host_only_without_data(saves: bool) -> None:
+    upgraded = history(started(), CLOSE, NEWER)[-1]
+    states = history(upgraded, OPEN, replace(CLOSE, id=2), c.RollBackUpgrade(id=1), saves=saves)
+    assert {host for state in states for host, _ in running(state)} == ({2} if saves else {1, 2})
+    reopened = history(states[-1], replace(OPEN, id=2))[-1]
+    assert running(reopened) == [(2, {"/data": "volume-2"}) if saves else (1, {})]
