@@ -177,17 +177,28 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
 
 
 def _plan_isolation(project: Project, stack: RunningStack, options: PlanOptions) -> Iterator[PlanEntry]:
-    """Yield an entry if an existing stack is not isolated as a new one would be.  Only `x-corral` changes that."""
-    wanted = project.isolates_new_stack
-    if options.command not in ("up", "diff") or wanted is None or stack.is_isolated in (None, wanted):
-        return
-    entry = PlanEntry("stack", project.name)
-    if project.is_isolated is None:
-        entry.note = "the stack is not isolated, so its networks keep nothing apart: set `x-corral: {isolated: true}`"
-    else:
-        entry.differences = [Difference("isolated", stack.is_isolated, wanted, "update")]
+    """Yield an entry if the files change the isolation of the stack, or if that will not hold as they suggest."""
+    wanted = project.isolates_new_stack if stack.is_isolated is None else project.is_isolated
+    entry, is_isolated = PlanEntry("stack", project.name), stack.is_isolated if wanted is None else wanted
+    if stack.is_isolated not in (None, is_isolated):
+        entry.differences = [Difference("isolated", stack.is_isolated, is_isolated, "update")]
         entry.steps = {"update": "the files change isolated"} if options.command == "up" else {}
-    yield entry
+    if is_isolated and (outside := ", ".join(_outside_overlay(project))):
+        entry.note = f"isolation does not cover {outside}: leave out `network_mode`"
+    elif entry.differences:
+        entry.note = f"the files turn isolation {'on' if is_isolated else 'off'}, which a rollback does not undo"
+    elif project.isolates_new_stack and not is_isolated:
+        entry.note = "the stack is not isolated, so its networks keep nothing apart: set `x-corral: {isolated: true}`"
+    if entry.note and (options.command in ("up", "diff") or stack.is_isolated is None):
+        yield entry
+
+
+def _outside_overlay(project: Project) -> Iterator[str]:
+    for name, each in project.services.items():
+        if any(
+            one.network_mode in ("bridge", "host") for one in launches_of(each.config.launch, each.config.sidekicks)
+        ):
+            yield name
 
 
 def _check_references(

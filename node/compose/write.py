@@ -265,7 +265,7 @@ def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
     """Add the networks, the named volumes and the secrets of a service to the top-level sections."""
     for network in config.networks:
         settings = {"name": network.shared_name, "internal": network.is_internal}
-        sections.setdefault("networks", {})[network.name] = _non_empty(settings)
+        sections.setdefault("networks", {}).setdefault(network.name, {}).update(_non_empty(settings))
     for launch in launches_of(config.launch, config.sidekicks):
         for name in (each.partition(":")[0] for each in launch.data_volumes if not each.startswith("/")):
             own = launch.volume_options.get(name, VolumeOptions())

@@ -164,3 +164,16 @@ def test_webhook_is_shown_once_and_works_until_it_is_revoked(page: Page, cluster
     page.get_by_role("dialog").get_by_role("button", name="Revoke").click()
     expect(page.get_by_text("No webhooks yet")).to_be_visible()
     assert node.ask("POST", path).status == 404
+
+
+def test_stack_is_isolated_and_opened_again(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    stack = node.ask("POST", "/v1/projects/1a5/environments", {"name": "walled"}).body["id"]
+    page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
+    for verb, is_isolated in (("Isolate", True), ("End isolation", False)):
+        page.get_by_role("button", name="More: walled").click()
+        page.get_by_role("menuitem", name=verb).click()
+        page.get_by_role("dialog").get_by_role("button", name=verb).click()
+        expect(page.get_by_text("isolated", exact=True)).to_be_visible(visible=is_isolated)
+        assert node.ask("GET", f"/v1/projects/1a5/environments/{stack}").body["isolated"] is is_isolated
+    node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")

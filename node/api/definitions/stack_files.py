@@ -103,6 +103,8 @@ def _plan(
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
     state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
+    if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
+        project = replace(project, is_isolated=True)
     secrets.check_old_data(each.config for each in project.services.values())
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():

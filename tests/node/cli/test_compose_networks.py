@@ -7,7 +7,7 @@ from node.model import ServiceNetwork
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose, lines, write
-from tests.node.cli.test_compose_traffic import Deploy, deploy, post
+from tests.node.cli.test_compose_traffic import Deploy, by_api, deploy, post
 
 __all__ = ["compose", "deploy"]
 
@@ -83,3 +83,9 @@ def test_invalid_networks_are_refused(served: Served, networks: list[object]) ->
     with pytest.raises(CliError) as caught:
         post(served, "services", {**body, "launchConfig": {"imageUuid": "docker:a"}})
     assert getattr(caught.value, "status", None) == 422
+
+
+def test_plan_says_where_isolation_does_not_hold_and_when_it_ends(served: Served) -> None:
+    made = by_api(served, "services: {web: {image: a, network_mode: bridge}}\n" + ON)
+    assert "does not cover web" in str(made["warnings"])
+    assert "turn isolation off" in str(by_api(served, PLAIN + OFF, "&dryRun=true")["warnings"])

@@ -66,7 +66,8 @@ def result(files: dict[str, str]) -> Any:
     except ComposeError as error:
         return str(error)
     warnings = [each.partition(" ")[2] for each in project.warnings]
-    return project.name, project.services, project.secrets, project.relative_mounts, project.builds, warnings
+    stack = project.name, project.is_isolated
+    return stack, project.services, project.secrets, project.relative_mounts, project.builds, warnings
 
 
 def changed(files: dict[str, str], name: str, tree: Any, node: Any, entries: list[Any]) -> Any:
