@@ -20,6 +20,7 @@ from node.state.resources.volumes import is_folder
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.tables.members import find_account
 from node.state.tables.secret_files import secrets_by_name
+from node.state.traffic.selectors import matches
 
 _ORDINARY_TYPES = (
     m.AlertReceiver, m.AlertSilence, m.ApiKey, m.Certificate, Container, m.Password, m.ProjectMember, m.PullTask,
@@ -91,6 +92,7 @@ def check_confined(
 
     `state` includes the changes. `protection` is from before them, as for `Protection.check`.
     """
+    selectors = _foreign_selectors(state, confinement)
     for old, new in (pair for pair in written if not is_harmless(*pair)):
         if new is None and isinstance(old, m.VolumeTask):
             continue  # A new task has made room.
@@ -106,7 +108,7 @@ def check_confined(
         if confinement.stack_id is not None and isinstance(new, Service):
             _check_own_data(state, state.stacks[confinement.stack_id], old, new)
             _check_own_traffic(state, protection, old, new)
-            _check_own_networks(state, old, new)
+            _check_own_networks(state, selectors, old, new)
 
 
 def _is_ordinary(old: Any, new: Any) -> bool:
@@ -146,18 +148,34 @@ def _check_own_traffic(state: State, protection: Protection, old: Service | None
         raise RefusedError("Forbidden", f"a key for one stack gives no service {found.summary}: ask a member")
 
 
-def _check_own_networks(state: State, old: Service | None, new: Service) -> None:
+def _foreign_selectors(state: State, confinement: Confinement) -> set[str]:
+    """Return the container selectors of the other stacks in the environment, for a key that is limited to one."""
+    if (stack := state.stacks.get(confinement.stack_id or 0)) is None:
+        return set()
+    rows = (row for row in state.services.values() if row.selector_container and row.removed is None)
+    return {
+        row.selector_container
+        for row in rows
+        if row.environment_id == stack.environment_id and row.stack_id != stack.id
+    }
+
+
+def _check_own_networks(state: State, selectors: set[str], old: Service | None, new: Service) -> None:
     """Refuse to give a service a new way into the isolated stacks of others."""
-    if added := _ways_out(state, new) - (_ways_out(state, old) if old else set()):
+    if added := _ways_out(state, selectors, new) - (_ways_out(state, selectors, old) if old else set()):
         raise RefusedError("Forbidden", f"a key for one stack gives no service {min(added)}: ask a member")
 
 
-def _ways_out(state: State, row: Service) -> set[str]:
+def _ways_out(state: State, selectors: set[str], row: Service) -> set[str]:
     """Describe each setting of a service that can make it a peer of another stack's containers."""
     own = state.stacks[row.stack_id]
     shared = (each.shared_name for each in row.networks if each.shared_name)
     targets = filter(None, (state.services.get(link.service_id) for link in row.links if not link.is_selected))
+    # A balancer that serves an external service connects to its targets with the balancer's own access.
+    outside = (*row.external.addresses, row.external.hostname) if row.external else ()
     return {
+        *(f"the external target {each}" for each in outside if each),
+        *(f"labels that match {each}" for each in selectors for one in launches_in(row) if matches(each, one.labels)),
         *(f"the shared network {name}" for name in shared if not _is_named_after(own, name)),
         *(f"a link to {state.stacks[each.stack_id].name}/{each.name}" for each in targets if each.stack_id != own.id),
         *(f"the selector {each}" for each in (row.selector_link, row.selector_container) if each),

@@ -170,6 +170,8 @@ async def test_key_for_a_stack_opens_no_way_into_other_stacks_but_keeps_those_of
     db = await site.world.root.make(
         f"{INSIDE}/services", {"name": "db", "environmentId": bank["id"], "launchConfig": PLAIN}
     )
+    selecting = {"name": "all", "environmentId": bank["id"], "launchConfig": PLAIN, "selectorContainer": "app=bank"}
+    await site.world.root.make(f"{INSIDE}/services", selecting)
     given = {"name": "edge", "sharedName": "edge"}
     assert (await site.ask("PUT", "mine", {"networks": [given]})).status < 300
     await use_new_key(site, stackId=site.made["stack free"]["id"])
@@ -178,3 +180,7 @@ async def test_key_for_a_stack_opens_no_way_into_other_stacks_but_keeps_those_of
         assert (await site.ask("PUT", "mine", body)).status == 403
     assert (await site.ask("POST", "mine?addservicelink", {"serviceLink": {"serviceId": db["id"]}})).status == 403
     assert (await site.ask("PUT", "mine", {"networks": [given, {"name": "back"}]})).status < 300
+    own = {"name": "new", "environmentId": site.made["stack free"]["id"]}
+    labelled = {"launchConfig": {**PLAIN, "labels": {"app": "bank"}}}
+    assert (await site.ask("POST", "services", own | labelled)).status == 403
+    assert (await site.ask("POST", "externalservices", own | {"externalIpAddresses": ["10.42.1.5"]})).status == 403
