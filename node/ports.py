@@ -165,6 +165,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     status: Literal["created", "running", "exited"]
     address: str | None = None
     """The container's address on Docker's default bridge, while it runs there."""
+    overlay_mac: str = ""
+    """The MAC address that Docker has given the container on the overlay's bridge, while it is connected there."""
     is_paused: bool = False
     """Whether the container is paused. Its `status` is still `running` then."""
     health: EngineHealth = ""

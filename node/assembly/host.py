@@ -37,9 +37,7 @@ class HostParts:
         self.overlay = self._make_overlay_loop()
         self.balancers = self._make_balancers()
         bridge, is_current = adapters.bridge, lambda: consensus.is_current
-        self.guard = (
-            AddressGuard(me, consensus, adapters.engine, bridge, adapters.offload, is_current) if bridge else None
-        )
+        self.guard = AddressGuard(me, consensus, bridge, adapters.offload, is_current) if bridge else None
         """Prevents address spoofing and isolates stacks; None without an overlay."""
         self.quiescer = self._make_quiescer()
         """Pauses or stops containers while their volumes are backed up or restored."""

@@ -386,7 +386,7 @@ class DockerEngine:
         await self._call(lambda client: remove_network(client, name))
 
     async def watch(self, wake: Callable[[], None]) -> None:
-        """Call `wake` at each event of images and of our containers, and when the engine starts or stops."""
+        """Call `wake` at each event of images, networks and our containers, and when the engine starts or stops."""
         while True:
             try:
                 await self._pump_events(wake)
@@ -463,13 +463,19 @@ class DockerEngine:
             self._invalidate(str(event.get("id", "")))
             wake()
 
-        async def pump(filters: dict[str, str], on_event: Callable[[dict[str, Any]], None]) -> None:
+        def on_other_event(event: dict[str, Any]) -> None:
+            # A running container that is connected to a network again may get another MAC address.
+            if event.get("Type") == "network":
+                self._invalidate(str(event["Actor"]["Attributes"].get("container", "")))
+            wake()
+
+        async def pump(filters: dict[str, Any], on_event: Callable[[dict[str, Any]], None]) -> None:
             await self._pump(filters, on_event)
             nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(pump, ours, on_event)
-            nursery.start_soon(pump, {"type": "image"}, lambda event: wake())
+            nursery.start_soon(pump, {"type": ["image", "network"]}, on_other_event)
             nursery.start_soon(self._notice_writes, wake)
 
     async def _notice_writes(self, wake: Callable[[], None]) -> None:
@@ -486,7 +492,7 @@ class DockerEngine:
                     wake()
             await trio.sleep(max(VOLUME_POLL_INTERVAL, 20 * (trio.current_time() - began)))
 
-    async def _pump(self, filters: dict[str, str], on_event: Callable[[dict[str, Any]], None]) -> None:
+    async def _pump(self, filters: dict[str, Any], on_event: Callable[[dict[str, Any]], None]) -> None:
         """Pass on the engine's events until it stops."""
         stream: Any = await self._call(lambda client: client.events(decode=True, filters=filters))
 

@@ -12,7 +12,7 @@ from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonym
 from node.engine.secret_folder import SecretFolder
 from node.engine.volumes import find_host_volume
 from node.model import EngineHealth
-from node.plan.host.spec import UUID_LABEL
+from node.plan.host.spec import OVERLAY_NETWORK, UUID_LABEL
 from node.ports import (
     USES_LABEL,
     ContainerNetwork,
@@ -82,6 +82,7 @@ def inspect_container(
         command=" ".join([found.get("Path", ""), *(found.get("Args") or ())]).replace("'", ""),
         status=status,  # type: ignore[arg-type]
         address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
+        overlay_mac=(found["NetworkSettings"].get("Networks") or {}).get(OVERLAY_NETWORK, {}).get("MacAddress") or "",
         is_paused=state["Status"] == "paused",
         health=health if status == "running" else "",
         is_health_inferred=is_health_inferred and status == "running",

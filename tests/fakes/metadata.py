@@ -1,6 +1,6 @@
 """The metadata server of host h1, on a bridge in memory."""
 
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -14,7 +14,7 @@ from node.capabilities.metadata.server import MetadataServer
 from node.engine.memory import MemoryEngine
 from node.http.server.messages import Request, Response
 from node.model import State
-from node.network.overlay.address_guard import AddressGuard
+from node.network.overlay.address_guard import AddressGuard, ContainerRun, FoundPorts
 from node.peers.streams import Streams
 from node.plan.host.bridge_rules import BridgeLink, BridgeRules
 from node.plan.host.waking import changed_topics
@@ -46,6 +46,8 @@ class BridgeInMemory:
 
     rules: BridgeRules | None = None
     error: OSError | None = None
+    macs: Collection[str] = ()
+    """The MAC addresses behind its ports."""
 
     async def listen(self) -> trio.abc.Listener[trio.abc.Stream]:
         if self.error is not None:
@@ -55,8 +57,8 @@ class BridgeInMemory:
     async def has_rules(self) -> bool:
         return self.rules is not None
 
-    async def find_ports(self, pids: Collection[int]) -> tuple[BridgeLink, Mapping[int, BridgeLink]]:
-        return BridgeLink("corral0", "02:00:00:00:00:01"), {pid: BridgeLink(f"veth{pid}", "") for pid in pids}
+    async def find_ports(self, runs: Collection[ContainerRun]) -> FoundPorts:
+        return BridgeLink("corral0", ""), {run: BridgeLink("veth", run.mac) for run in runs if run.mac in self.macs}
 
     async def load(self, rules: BridgeRules) -> bool:
         if self.error is not None:
@@ -81,7 +83,7 @@ class MetadataHost:
     def __post_init__(self) -> None:
         me, replica = node_id(1), self.replica
         self.engine = MemoryEngine(replica.now_ms)
-        self.guard = AddressGuard(me, replica, self.engine, self.bridge, at_once)
+        self.guard = AddressGuard(me, replica, self.bridge, at_once)
         self.guard.note(())
         feed, streams = Feed(replica.now_ms, lambda: replica.applied_index), Streams(me, replica, self.engine, NoLink())
         self.server = MetadataServer(

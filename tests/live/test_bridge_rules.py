@@ -4,6 +4,7 @@ Each forgery is also sent without the rules, where it must arrive.  The story wi
 """
 
 import os
+import pickle
 import select
 import socket
 import struct
@@ -191,17 +192,35 @@ def test_forged_frames_arrive_only_without_the_rules(network: Network, sender: s
         assert network.is_delivered(frame, sender, to), name
 
 
-FIND_PORTS = """
-import sys, trio
-from node.network.overlay.bridge import KernelBridge
-print(trio.run(KernelBridge(None, "corral0").find_ports, [*map(int, sys.argv[1:])]))
+AS_DAEMON = """
+import pickle, sys, trio
+from node.network.overlay.bridge import ContainerRun, KernelBridge
+bridge, rules = KernelBridge(None, "corral0"), pickle.loads(bytes.fromhex(sys.stdin.read()))
+link, ports = trio.run(bridge.find_ports, [ContainerRun("", 0, mac) for mac in sys.argv[1:]])
+bridge._load(rules, verify=True)
+print([link, *ports.values()])
 """
 
 
-def test_port_is_found_by_its_process_and_keeps_its_mac_against_lldp_frames(network: Network) -> None:
-    pid = network.spaces[WEB].pid
-    found = network.host.run(sys.executable, "-c", FIND_PORTS, str(pid), str(network.spaces[OUTSIDE].pid))
-    assert found.strip() == repr((RULES.bridge, {pid: port_of(WEB)}))
+def as_daemon(network: Network, rules: BridgeRules, *addresses: str) -> str:
+    """Find the ports of `addresses` and load `rules` with the daemon's code; return the links that it has found."""
+    macs = (port_of(each).mac for each in addresses)
+    return network.host.run(sys.executable, "-c", AS_DAEMON, *macs, text=pickle.dumps(rules).hex()).strip()
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_flows_of_an_address_end_with_its_container(network: Network, is_reused: bool) -> None:
+    with network.open_udp(WEB) as inside, network.open_udp(OPEN) as stranger:
+        inside.sendto(b"question", stranger.getsockname())
+        assert select.select([stranger], [], [], 10)[0]
+        as_daemon(network, replace(RULES, ports={}) if is_reused else RULES)
+        network.load(RULES)
+        stranger.sendto(b"answer", inside.getsockname())
+        assert bool(select.select([inside], [], [], SILENCE)[0]) is not is_reused
+
+
+def test_port_is_found_by_its_mac_and_keeps_it_against_lldp_frames(network: Network) -> None:
+    assert as_daemon(network, RULES, WEB, STOPPED) == repr([RULES.bridge, port_of(WEB)])
     for victim in (WEB, STOPPED):
         network.is_delivered(bytes.fromhex("0180c200000e") + mac_of(victim) + b"\x88\xccmarker", OPEN, OTHER)
     learned = network.host.run("bridge", "fdb", "show", "dev", port_of(OPEN).name)
@@ -211,6 +230,9 @@ def test_port_is_found_by_its_process_and_keeps_its_mac_against_lldp_frames(netw
 def test_flooded_packet_reaches_only_its_owner(network: Network) -> None:
     frame = packet(OPEN, mac_of(STOPPED), OPEN, OTHER)
     assert [each for each in (OTHER, UNBOUND, WEB) if network.is_delivered(frame, OPEN, each)] == [OTHER]
+    for sender, target, listener in ((WEB, STOPPED, OPEN), (WEB, STOPPED, UNBOUND), (OTHER, UNBOUND, OPEN)):
+        assert not network.is_delivered(packet(sender, mac_of(STOPPED), sender, target), sender, listener)
+    assert network.is_delivered(packet(OPEN, EVERYONE, OPEN, "10.42.1.255"), OPEN, OTHER)
 
 
 def may_connect(source: str, target: str) -> bool:

@@ -1,6 +1,7 @@
 """The overlay on real kernels: two or three namespaces as hosts, wireguard-go or VXLAN between them."""
 
 import os
+import select
 import socket
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from node.plan.host.overlay import OVERHEAD
 from node.plan.host.overlay_model import Mode, OverlayConfig, Peer
 from tests.live.overlay_lab import Host, Space, exchange, ping, refusals, traffic, until
+from tests.live.test_bridge_rules import packet
 from tests.tiers import variants
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")
@@ -207,6 +209,20 @@ def test_vxlan_from_a_stranger_is_dropped() -> None:
         assert "@members counter packets 0 " not in one.run("nft", "list", "chain", "inet", "corral", "guard_in")
     finally:
         lab.close()
+
+
+def test_container_reaches_its_host_by_no_link_local_mac(lab: Lab) -> None:
+    one = lab.hosts[0]
+    one.run("sysctl", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.c1.rp_filter=0")
+    frame = packet(one.container_address, bytes.fromhex("0180c200000e"), "192.0.2.77", one.underlay)
+    sender = one.container.open_socket(socket.SOCK_RAW, socket.AF_PACKET)
+    with sender, one.open_socket(socket.SOCK_RAW, protocol=253) as host:
+        host.settimeout(10)
+        sender.sendto(frame, ("eth0", 0))
+        assert host.recv(100)
+        lab.up()
+        sender.sendto(frame, ("eth0", 0))
+        assert not select.select([host], [], [], 0.3)[0]
 
 
 def test_container_cannot_send_vxlan_with_the_address_of_its_host() -> None:

@@ -4,7 +4,7 @@ node.plan.host.bridge_rules renders the rules. They stay in the kernel while the
 """
 
 import socket
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -12,7 +12,8 @@ import trio
 from pyroute2 import IPRoute, NetlinkError
 
 from dns.zone import NAMESERVER_ADDRESS
-from node.network.overlay import firewall
+from node.network.overlay import conntrack, firewall
+from node.network.overlay.address_guard import ContainerRun, FoundPorts
 from node.network.overlay.overlay import FAILURES, Overlay
 from node.plan.host.bridge_rules import BridgeLink, BridgeRules, render_tables
 from node.plan.host.overlay_rules import BRIDGE_TABLE, METADATA_PORT, digest
@@ -30,8 +31,9 @@ class KernelBridge:
 
     def __init__(self, overlay: Overlay, name: str) -> None:
         self._overlay, self._name = overlay, name
-        self._ports: dict[int, BridgeLink] = {}
-        """The ports that were found, by PID."""
+        self._ports: dict[ContainerRun, BridgeLink] = {}
+        self._vacant: frozenset[str] = frozenset()
+        """The isolated addresses that had no bound port at the last load, and whose flows have been deleted."""
         self._loaded: BridgeRules | None = None
         """The rules in the kernel; None if another program may have changed them."""
         self._stamps: dict[str, str] = {}
@@ -56,13 +58,13 @@ class KernelBridge:
             return await trio.to_thread.run_sync(firewall.list_table, BRIDGE_TABLE) is not None
         return False
 
-    async def find_ports(self, pids: Collection[int]) -> tuple[BridgeLink, Mapping[int, BridgeLink]] | None:
-        """Return the bridge, and by PID the ports that lead to the given processes; None without a bridge.
+    async def find_ports(self, runs: Collection[ContainerRun]) -> FoundPorts | None:
+        """Return the bridge and the ports of running containers; None without a bridge.
 
         This also pins the MAC address of each new port.
         """
         try:
-            return await trio.to_thread.run_sync(self._find_ports, pids)
+            return await trio.to_thread.run_sync(self._find_ports, runs)
         except FAILURES as error:
             raise OSError(str(error)) from error
 
@@ -103,35 +105,42 @@ class KernelBridge:
         if script:
             firewall.run_script(script)
         self._stamps = stamps
+        # Otherwise a stranger's packets would pass as replies to flows that an earlier user of the address has opened.
+        vacant = (rules.isolation.isolated & rules.addresses).difference(rules.ports)
+        if fresh := vacant - self._vacant:
+            conntrack.delete_flows_from(fresh)
+        self._vacant = vacant
 
-    def _find_ports(self, pids: Collection[int]) -> tuple[BridgeLink, Mapping[int, BridgeLink]] | None:
+    def _find_ports(self, runs: Collection[ContainerRun]) -> FoundPorts | None:
         indexes = {name: index for index, name in socket.if_nameindex()}
         if (master := indexes.get(self._name)) is None:
             return None
-        self._ports = {pid: port for pid, port in self._ports.items() if pid in pids and port.name in indexes}
+        self._ports = {run: port for run, port in self._ports.items() if run in runs and port.name in indexes}
         with IPRoute() as route:
-            if missing := {*pids} - self._ports.keys():
+            if missing := {*runs} - self._ports.keys():
                 known = {port.name for port in self._ports.values()}
                 candidates = [index for name, index in indexes.items() if name.startswith("veth") and name not in known]
-                # This comes first, because the kernel numbers a namespace only when it describes a link into it.
-                by_namespace = dict(_read_ports(route, master, candidates))
-                for pid in missing:
-                    with suppress(NetlinkError, KeyError):  # The process has ended.
-                        port = by_namespace[route.get_netnsid(pid=pid)["nsid"]]
-                        _pin_mac(route, indexes[port.name], port.mac)
-                        self._ports[pid] = port
+                # The newest port wins: after a crash of Docker, an earlier one with the same MAC may be left.
+                by_mac = {port.mac: port for port in _read_ports(route, master, sorted(candidates))}
+                for run in missing:
+                    with suppress(NetlinkError, KeyError):  # The container has stopped.
+                        _pin_mac(route, indexes[by_mac[run.mac].name], run.mac)
+                        self._ports[run] = by_mac[run.mac]
             (bridge,) = route.get_links(master)
         return BridgeLink(self._name, bridge.get_attr("IFLA_ADDRESS")), self._ports
 
 
-def _read_ports(route: IPRoute, master: int, indexes: Collection[int]) -> Iterator[tuple[int, BridgeLink]]:
-    """Yield the ports of the bridge `master` among `indexes`, each with the id of the namespace at its other end."""
+def _read_ports(route: IPRoute, master: int, indexes: Collection[int]) -> Iterator[BridgeLink]:
+    """Yield the ports of the bridge `master` among `indexes`, each with the MAC that is configured at its other end.
+
+    A container cannot change that MAC without NET_ADMIN, whereas its processes can hide their namespace.
+    """
     for index in indexes:
         with suppress(NetlinkError):  # The link has vanished.
             (link,) = route.get_links(index)
             if link.get_attr("IFLA_MASTER") == master and (namespace := link.get_attr("IFLA_LINK_NETNSID")) is not None:
                 (peer,) = route.link("get", index=link.get_attr("IFLA_LINK"), if_netnsid=namespace)
-                yield namespace, BridgeLink(link.get_attr("IFLA_IFNAME"), peer.get_attr("IFLA_ADDRESS"))
+                yield BridgeLink(link.get_attr("IFLA_IFNAME"), peer.get_attr("IFLA_ADDRESS"))
 
 
 def _pin_mac(route: IPRoute, index: int, mac: str) -> None:

@@ -4,9 +4,10 @@ It reads the messages itself: a host may track 100,000 flows, and pyroute2 takes
 """
 
 import os
+import re
 import socket
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 NETLINK_NETFILTER = 12
 GET, DELETE = 0x101, 0x102
@@ -43,20 +44,37 @@ def delete_flows(is_stale: Callable[[str, str], bool]) -> None:
     their original tuple. A client that has reused the port meanwhile would lose its new connection to another
     container. For the same reason, this function deletes by the reply tuple.
     """
+
+    def is_selected(flow: dict[int, bytes]) -> bool:
+        called, answering = _address(flow[ORIGINAL], DESTINATION), _address(flow[REPLY], SOURCE)
+        return is_stale(called, answering) and not _is_open_connection(flow)
+
+    _delete([_TO_LINK_LOCAL], is_selected)
+
+
+def delete_flows_from(addresses: Collection[str]) -> None:
+    """Delete all flows that one of `addresses` has opened."""
+    sources = [_ATTRIBUTE.pack(8, SOURCE) + socket.inet_aton(each) for each in addresses]
+    _delete(sources, lambda flow: _address(flow[ORIGINAL], SOURCE) in addresses)
+
+
+def _delete(markers: Iterable[bytes], is_selected: Callable[[dict[int, bytes]], bool]) -> None:
+    """Delete the selected flows.  For speed, only messages that contain one of `markers` are parsed."""
+    has_marker = re.compile(b"|".join(map(re.escape, markers))).search
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as link:
         link.settimeout(TIMEOUT)
-        flows = [_attributes(each) for each in _dump(link) if _TO_LINK_LOCAL in each]
         requests = []
-        for flow in flows:
-            original, reply = _attributes(flow[ORIGINAL]), _attributes(flow[REPLY])
-            called = socket.inet_ntoa(_attributes(original[ADDRESSES])[DESTINATION])
-            answering = socket.inet_ntoa(_attributes(reply[ADDRESSES])[SOURCE])
-            if is_stale(called, answering) and not _is_open_connection(flow):
-                key = _ATTRIBUTE.pack(_ATTRIBUTE.size + len(flow[REPLY]), REPLY | NESTED) + flow[REPLY]
-                requests.append(_message(DELETE, REQUEST, key))
+        for flow in filter(is_selected, [_attributes(each) for each in _dump(link) if has_marker(each)]):
+            key = _ATTRIBUTE.pack(_ATTRIBUTE.size + len(flow[REPLY]), REPLY | NESTED) + flow[REPLY]
+            requests.append(_message(DELETE, REQUEST, key))
         # The kernel has done them when `send` returns.  It answers only for flows that have just timed out.
         for start in range(0, len(requests), DELETE_BATCH_SIZE):
             link.send(b"".join(requests[start : start + DELETE_BATCH_SIZE]))
+
+
+def _address(direction: bytes, end: int) -> str:
+    """Return the SOURCE or DESTINATION address in one tuple of a flow."""
+    return socket.inet_ntoa(_attributes(_attributes(direction)[ADDRESSES])[end])
 
 
 def _is_open_connection(flow: dict[int, bytes]) -> bool:

@@ -10,6 +10,7 @@ All other packets of isolated containers are routed through the host, and filter
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from ipaddress import ip_network
 
 from dns.zone import NAMESERVER_ADDRESS
 from node.plan.host.isolation import HostIsolation
@@ -46,7 +47,7 @@ def render_tables(rules: BridgeRules) -> dict[str, str]:
     """Return the body of each nftables table by its name; empty for a table that is not needed."""
     has_policy = bool(rules.isolation.isolated)
     return {
-        BRIDGE_TABLE: _port_sets(rules) + _senders(rules) + _receivers() + (_detour(rules) if has_policy else ""),
+        BRIDGE_TABLE: _port_sets(rules) + _senders(rules) + _receivers(rules) + (_detour(rules) if has_policy else ""),
         ISOLATION_TABLE: _policy(rules) if has_policy else "",
     }
 
@@ -86,12 +87,12 @@ ether type {{ 0x8100, 0x88a8 }} @ll,116,12 0 counter drop
 arp saddr ip @reserved counter drop
 ip saddr @reserved counter drop
 ip saddr {overlay} ip saddr != {rules.subnet} counter drop
-ip saddr @with_peers ip daddr {overlay} counter drop
+ip saddr @with_peers ip daddr != {NAMESERVER_ADDRESS} counter drop
 }}
 """
 
 
-def _receivers() -> str:
+def _receivers(rules: BridgeRules) -> str:
     """Return the chain that delivers packets only to their owner, even if the bridge floods them.
 
     The metadata server identifies containers by their addresses, so its answers wait until a port is bound.
@@ -102,6 +103,8 @@ type filter hook postrouting priority -200;
 oifname . ip daddr @receivers accept
 ip daddr @bound counter drop
 ip daddr {NAMESERVER_ADDRESS} counter drop
+ip daddr @with_peers ip saddr != {NAMESERVER_ADDRESS} counter drop
+oifname @ports ip daddr != {{ 224.0.0.0/3, {ip_network(rules.subnet).broadcast_address} }} counter drop
 oifname @isolated_ports ether type != arp counter drop
 {metadata} ip daddr @addresses counter drop
 }}

@@ -50,7 +50,7 @@ def render_script(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
     With `has_firewalld`, add rules that shield the host's ports from the tunnel, which firewalld would trust fully.
     """
     lines = [*_members(config), *_guard_in(config), *_guard_out(config), *_mss(config), *_nat(config)]
-    lines += _metadata(config)
+    lines += [*_metadata(config), *_guard_link_local()]
     body = "\n".join([*lines, *_guard_host(config)] if has_firewalld else lines)
     return f"table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\nchain {script_chain(body)} {{ }}\n{body}\n}}\n"
 
@@ -96,10 +96,8 @@ def _guard_in(config: OverlayConfig) -> list[str]:
         not_probe = f"@th,64,32 != 0x{MAGIC.hex()}"
         guard = f"udp dport {config.listen_port} fib daddr type local ip saddr != @members {not_probe}"
         rules.append(f"{guard} counter drop")
-        # A container's packets leave with a member's address, so it could send any packet into the overlay.  Those to a
-        # link-local multicast MAC arrive by its own veth instead of the bridge.
-        for sender in (f'iifname {{ "{config.bridge}", "{DOCKER_BRIDGE}" }}', "meta pkttype multicast"):
-            rules.append(f"udp dport {config.listen_port} {sender} counter drop")
+        # A container's packets leave with a member's address, so it could send any packet into the overlay.
+        rules.append(f'udp dport {config.listen_port} iifname {{ "{config.bridge}", "{DOCKER_BRIDGE}" }} counter drop')
     rules += [
         f"ip saddr {config.network} iifname != {ours} counter drop",
         # Before translation: published ports and masqueraded answers carry the host's address here and pass.
@@ -111,6 +109,15 @@ def _guard_in(config: OverlayConfig) -> list[str]:
         f'ip daddr {config.dns_address} iifname != {{ "{config.bridge}", "{DOCKER_BRIDGE}" }} counter drop',
     ]
     return _chain("guard_in", "filter hook prerouting priority -300", rules)
+
+
+def _guard_link_local() -> list[str]:
+    """Drop IP packets to the MAC addresses of LLDP and STP (IEEE 802.1D), before defragmentation (-400).
+
+    A bridge hands such frames to the host from the container's own veth, past all rules that name the bridge.
+    """
+    rule = "meta pkttype multicast ether daddr & ff:ff:ff:ff:ff:f0 == 01:80:c2:00:00:00 counter drop"
+    return _chain("guard_link_local", "filter hook prerouting priority -450", [rule])
 
 
 def _guard_out(config: OverlayConfig) -> list[str]:

@@ -12,7 +12,7 @@ from node.plan.host.agent_steps import Create, Restart, Start
 from node.ports import ContainerSpec, EngineError
 from tests.fakes.metadata import BridgeInMemory, MetadataHost, serving
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import launch
+from tests.fakes.states import carried_out, launch
 from tests.node.capabilities.metadata.test_server import shop
 
 ISOLATE = UpdateStack(id=1, is_isolated=True)
@@ -25,14 +25,14 @@ async def start(engine: MemoryEngine) -> str:
     return made
 
 
-async def test_port_is_bound_while_its_container_runs(autojump_clock: MockClock) -> None:
-    async with serving(shop()) as host:
+async def test_port_of_a_running_container_is_bound_or_reported(autojump_clock: MockClock) -> None:
+    async with serving(carried_out(shop())) as host:
         await start(host.engine)
-        for containers, bound in ((await host.engine.list_containers(), ["10.42.1.2"]), ((), [])):
-            host.guard.note(containers)
-            await trio.sleep(1)
+        host.guard.note(replace(each, overlay_mac="02:01") for each in await host.engine.list_containers())
+        for host.bridge.macs, bound, alarms in (([], [], 1), (["02:01"], ["10.42.1.2"], 0)):
+            await trio.sleep(40)
             assert host.bridge.rules
-            assert list(host.bridge.rules.ports) == bound
+            assert (list(host.bridge.rules.ports), len(host.guard.part.alarms())) == (bound, alarms)
 
 
 async def test_start_waits_for_the_rules_of_the_latest_state(autojump_clock: MockClock) -> None:
@@ -66,5 +66,7 @@ async def test_rules_of_an_earlier_daemon_stay_until_the_state_is_current(autoju
         await nursery.start(host.guard.run)
         for is_kept in (True, False):
             await trio.sleep(90)
+            assert await host.guard.cover("10.42.1.2")
+            await trio.sleep(1)
             assert (host.bridge.rules == rules) is is_kept
         nursery.cancel_scope.cancel()
