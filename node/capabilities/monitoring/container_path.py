@@ -17,6 +17,7 @@ from node.plan.host.bridge_frames import pick_probe_address
 from node.plan.host.firewall_advice import Firewall, advise_bridge
 from node.plan.host.overlay_model import TUNNELS
 from node.runtime.logs import describe_error
+from node.state.rules.networks import NETWORKS_OF_LABEL
 from protocol.join import Finding
 
 CHECK = "containers"
@@ -109,6 +110,8 @@ class ContainerPathChecker:
         """Return the containers that must answer; one with added rights, such as a VPN client, may have a firewall."""
         rows = (row for row in self.state().containers.values() if row.host_id == host.id and row.address)
         rows = (row for row in rows if not row.launch.privileged and not row.launch.cap_add)
+        isolated = {row.id for row in self.state().stacks.values() if row.is_isolated}
+        rows = (row for row in rows if row.stack_id not in isolated and NETWORKS_OF_LABEL not in row.launch.labels)
         return [row for row in rows if row.desired == row.seen.status == "running" and row.removed is None]
 
     async def advise(self) -> str:

@@ -15,7 +15,7 @@ from trio.testing import MockClock
 from node.capabilities.monitoring.cluster_doctor import ClusterDoctor
 from node.capabilities.monitoring.container_path import ContainerPathChecker
 from node.capabilities.monitoring.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest, list_findings
-from node.commands import CreateStack, SetSetting, UpdateEnvironment
+from node.commands import CreateStack, SetSetting, UpdateEnvironment, UpdateStack
 from node.consensus.crash_loop import MAX_CRASHES, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
@@ -36,9 +36,10 @@ from protocol.messages import Kind
 from protocol.pki import certificate_from_pem, certificate_to_pem, issue, key_to_pem, new_csr, new_key
 from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import admit, done, found, node_id
+from tests.fakes.states import admit, carried_out, done, found, node_id
 from tests.node.peers.certificates import authority, ca_pem
 from tests.node.plan.host.test_problems import member
+from tests.node.plan.leader.services.test_lifecycle import planned, shop
 
 pytestmark = pytest.mark.tier(2)
 
@@ -532,3 +533,16 @@ async def test_stranger_is_not_probed(node: NodeId | None) -> None:
     async with ward() as hosts:
         with pytest.raises(AuthenticityError, match="only hosts"):
             await hosts.doctor(1).part.handlers[Kind.PROBE](PeerCaller(node, "127.0.9.9"), request)
+
+
+@pytest.mark.parametrize(("is_isolated", "level"), [(False, "fail"), (True, "ok")])
+async def test_isolated_containers_need_not_answer(is_isolated: bool, level: str, autojump_clock: MockClock) -> None:
+    state = done(carried_out(planned(shop(scale=3))), UpdateStack(id=1, is_isolated=is_isolated))
+
+    class DeafToContainers(DeafStandIn):
+        async def echo(self, address: str) -> None:
+            if any(row.address == address for row in state.containers.values()):
+                await trio.sleep_forever()
+
+    path = ContainerPathChecker(DeafToContainers(), lambda: state, find_no_firewall)
+    assert (await path.reach(state.hosts[1], state.hosts[2])).level == level
