@@ -126,9 +126,9 @@ def authenticate_issuer(issuer: Issuer | None, state: State, now_ms: int) -> Cal
     """Return the creator of a key or a webhook as it would call now; ANONYMOUS if its account or key has ended."""
     if issuer is None:
         return Caller("admin")
-    if issuer.account_id is None:
-        return key_caller(state.api_keys.get(issuer.key_id or 0), state, now_ms) or ANONYMOUS
-    account = find_account(state, issuer.account_id)
+    if issuer.key_id is not None:
+        return key_caller(state.api_keys.get(issuer.key_id), state, now_ms) or ANONYMOUS
+    account = find_account(state, issuer.account_id or 0)
     return (account and _account_caller(account, state, now_ms)) or ANONYMOUS
 
 
@@ -137,6 +137,17 @@ def effective_role(caller: Caller, state: State, environment_id: int) -> MemberR
     if caller.kind == "admin" or (caller.kind == "environment" and caller.environment_id == environment_id):
         return caller.role or "owner"
     return None if caller.account_id is None else strongest(roles_in(state, caller.account_id, environment_id))
+
+
+def issuer_role(key: ApiKey, state: State, now_ms: int) -> MemberRole | None:
+    """Return the role to which a key's creator limits the key now; None if the creator has lost access.
+
+    An account and the administrators count as owners of that account's keys.
+    """
+    creator = authenticate_issuer(key.issuer, state, now_ms)
+    if key.account_id is not None and key.account_id == creator.account_id:
+        return "owner"
+    return effective_role(creator, state, key.environment_id or 0)
 
 
 def confinement_of(caller: Caller, state: State, environment_id: int | None) -> Confinement | None:
@@ -201,6 +212,8 @@ def key_caller(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
     """
     if key is None or key.state != "active" or (key.expires is not None and now_ms >= key.expires):
         return None
+    if (limit := issuer_role(key, state, now_ms)) is None:
+        return None
     if key.account_id is not None:
         account = find_account(state, key.account_id)
         return None if account is None else _account_caller(account, state, now_ms, key_id=key.id)
@@ -209,9 +222,8 @@ def key_caller(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
     environment = state.environments.get(key.environment_id)
     if environment is None or environment.state != "active":
         return None
-    limit = effective_role(authenticate_issuer(key.issuer, state, now_ms), state, environment.id)
     stack = state.stacks.get(key.stack_id or 0)
-    if limit is None or (key.stack_id is not None and (stack is None or stack.removed is not None)):
+    if key.stack_id is not None and (stack is None or stack.removed is not None):
         return None
     role = key.role if strongest([limit, key.role or "owner"]) == limit else limit
     return Caller("environment", key.environment_id, key_id=key.id, role=role, stack_id=key.stack_id)

@@ -156,7 +156,7 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     stack_id: Annotated[int | None, Since(5)] = None
     """The only stack that an environment's key may change; None if there is no such limit."""
     issuer: Annotated[Issuer | None, Since(5)] = None
-    """Who created an environment's key; None for an administrator without an account, and for keys of release 0.4."""
+    """Who created the key; None for its own account's session, an administrator without an account, and release 0.4."""
 
 
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

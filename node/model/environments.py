@@ -25,11 +25,11 @@ class Confinement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class Issuer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The account or key that created an environment's key or a webhook, and whose current rights limit it."""
+    """The account or key that created an API key or a webhook, and whose current rights limit it."""
 
     account_id: int | None = None
     key_id: int | None = None
-    """The environment's API key that was the creator; None if `account_id` is set."""
+    """The API key that the creator used; None for a session."""
 
 
 class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -101,7 +101,7 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     stack_id: Annotated[int | None, Since(5)] = None
     """The only stack that an environment's key may change; None if there is no such limit."""
     issuer: Annotated[Issuer | None, Since(5)] = None
-    """Who created an environment's key; None for an administrator without an account, and for keys of release 0.4."""
+    """Who created the key; None for its own account's session, an administrator without an account, and release 0.4."""
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

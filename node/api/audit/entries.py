@@ -157,8 +157,8 @@ def account_of_caller(caller: Caller) -> int | None:
 
 
 def issuing_account(state: State, issuer: Issuer | None) -> int | None:
-    """Follow API keys to their creators, and return the account at the end; None if no account is recorded."""
-    while issuer is not None and (key := state.api_keys.get(issuer.key_id or 0)) is not None:
+    """Follow keys of environments to their creators, and return the account at the end; None if none is recorded."""
+    while issuer is not None and (key := state.api_keys.get(issuer.key_id or 0)) and key.account_id is None:
         issuer = key.issuer
     return None if issuer is None else issuer.account_id
 

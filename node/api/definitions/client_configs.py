@@ -119,7 +119,7 @@ async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
         secret_hash=stored,
         role=call.caller.role,
         proxy_for=row.id,
-        issuer=issuer_of(call) if account_id is None else None,
+        issuer=issuer_of(call, account_id),
     )
     return ClientConfig(name, url, (await call.node.replica.submit(command)).id, files)
 

@@ -27,7 +27,7 @@ from node.api.definitions.definition import Action, Creation, Definition, Input,
 from node.api.definitions.field_flags import CREATE, NULLABLE, FieldFlag
 from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
-from node.auth.access import Caller, authenticate_issuer, effective_role, key_caller
+from node.auth.access import Caller, issuer_role, key_caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
@@ -57,7 +57,7 @@ def _key_values(call: Call, row: ApiKey) -> Values:
     return {
         **common_values(row, kind="apiKey", owner=owner, state=row.state),
         "createdBy": row.issuer
-        and (format_id("account", row.issuer.account_id) or format_id("apiKey", row.issuer.key_id)),
+        and (format_id("apiKey", row.issuer.key_id) or format_id("account", row.issuer.account_id)),
         "expires": row.expires,
         "metricsOnly": row.metrics_only,
         "publicValue": row.public,
@@ -71,10 +71,7 @@ def _key_values(call: Call, row: ApiKey) -> Values:
 def _why_refused(call: Call, row: ApiKey) -> str:
     if row.expires is not None and call.now >= row.expires:
         return "it has expired"
-    if (
-        effective_role(authenticate_issuer(row.issuer, call.state, call.now), call.state, row.environment_id or 0)
-        is None
-    ):
+    if issuer_role(row, call.state, call.now) is None:
         return "its creator has no access any more"
     return "its account, environment or stack is not active"
 
@@ -89,12 +86,18 @@ def why_no_delegation(call: Call, what: str) -> str | None:
     return None
 
 
-def issuer_of(call: Call) -> Issuer | None:
-    """Return the source of the rights of a key or a webhook that the caller creates in an environment."""
+def issuer_of(call: Call, account_id: int | None = None) -> Issuer | None:
+    """Return the source of the rights of a key or a webhook that the caller creates.
+
+    `account_id` is the account of the new key, if it has one. A key that a session creates for its own account has no
+    other source than that account.
+    """
     caller = call.caller
     if call.state.feature_level < 5 or (caller.kind == "admin" and caller.account_id is None):
         return None
-    return Issuer(key_id=caller.key_id) if caller.account_id is None else Issuer(account_id=caller.account_id)
+    if caller.session is not None and caller.account_id == account_id:
+        return None
+    return Issuer(account_id=caller.account_id, key_id=caller.key_id)
 
 
 def _read_role(call: Call, wanted: MemberRole | None) -> MemberRole | None:
@@ -141,7 +144,7 @@ def _create_key(call: Call, data: Input) -> Creation:
         role=_read_role(call, data.get("role")),
         expires=_check_expiry(call, data.get("expires")),
         stack_id=data.get("stackId"),
-        issuer=None if environment_id is None else issuer_of(call),
+        issuer=issuer_of(call, account_id),
         metrics_only=bool(data.get("metricsOnly")),
     )
     return Creation(command, {"secretValue": key.secret})

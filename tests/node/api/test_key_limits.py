@@ -29,9 +29,9 @@ def site(built_site: Site) -> Site:
     return built_site
 
 
-async def use_new_key(site: Site, **limits: Any) -> Any:
+async def use_new_key(site: Site, scope: str = "/v1", **limits: Any) -> Any:
     """Create a key, make the site's further requests with it, and return it."""
-    answer = await site.ask("POST", "apikeys", limits)
+    answer = await site.ask("POST", f"{scope}/apikeys", limits)
     assert answer.status == 201, answer.body
     client = Client(site.world.replica, key=(answer.body["publicValue"], answer.body["secretValue"]))
     client.api, site.role = site.world.root.api, answer.body["publicValue"]
@@ -184,3 +184,28 @@ async def test_key_for_a_stack_opens_no_way_into_other_stacks_but_keeps_those_of
     labelled = {"launchConfig": {**PLAIN, "labels": {"app": "bank"}}}
     assert (await site.ask("POST", "services", own | labelled)).status == 403
     assert (await site.ask("POST", "externalservices", own | {"externalIpAddresses": ["10.42.1.5"]})).status == 403
+
+
+@pytest.mark.parametrize("scope", ["/v1", INSIDE])
+async def test_key_ends_with_the_account_key_that_made_it(site: Site, scope: str, autojump_clock: MockClock) -> None:
+    site.role = "user"
+    leaked = await use_new_key(site)
+    made = await use_new_key(site, scope)
+    assert (await site.ask("GET", INSIDE)).status == 200
+    await site.world.root.ask("DELETE", leaked["links"]["self"])
+    assert (await site.ask("GET", INSIDE)).status == 401
+    shown = (await site.world.root.get(made["links"]["self"])).body
+    assert (shown["createdBy"], "creator" in shown["whyRefused"]) == (leaked["id"], True)
+
+
+async def test_key_for_another_account_ends_with_its_creators_demotion(site: Site, autojump_clock: MockClock) -> None:
+    site.role = "user"
+    account = f"/v1/accounts/{(await use_new_key(site))['accountId']}"
+    own, site.role = site.role, "user"
+    assert (await site.world.root.put(account, {"kind": "admin"})).status == 200
+    await use_new_key(site, accountId="1a1")
+    assert (await site.ask("GET", INSIDE)).status == 200
+    assert (await site.world.root.put(account, {"kind": "user"})).status == 200
+    assert (await site.ask("GET", INSIDE)).status == 401
+    site.role = own
+    assert (await site.ask("GET", INSIDE)).status == 200
