@@ -123,6 +123,8 @@ def role_of(caller: Caller, scope: Scope, viewed: str | None, state: State) -> R
     if scope.environment_id is None:
         return "user" if caller.kind == "user" else "admin"
     roles = () if caller.account_id is None else roles_in(state, caller.account_id, scope.environment_id)
+    if caller.kind == "admin" and "owner" not in roles:
+        return "project"  # Owners choose the members' roles, so these must not limit an administrator.
     return strongest(roles) or caller.role or "project"
 
 

@@ -19,7 +19,7 @@ from node.http.server.errors import ApiError
 from node.model import Container, Host, State, Table
 from node.peers.stream_messages import Attach, CopyFiles, ReachPort
 from node.plan import docker_access
-from node.state.tables.members import roles_in, strongest
+from node.state.tables.members import roles_in
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The names of ticket claims; each grants one kind of connection."""
@@ -228,8 +228,7 @@ def why_no_shell(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | 
     """
     state, environment_id = index.state, claims[HOLDER]["environmentId"]
     caller, row = holder_of(state, claims, now_ms), state.containers.get(claims["containerId"])
-    roles = () if caller.account_id is None else roles_in(state, caller.account_id, environment_id)
-    if (strongest(roles) or caller.role) == "restricted" and index.protection.why_read_only(state, row):
+    if effective_role(caller, state, environment_id) == "restricted" and index.protection.why_read_only(state, row):
         return "it can influence a host now, or your role has become restricted: ask an owner or a member"
     confinement = confinement_of(caller, state, environment_id)
     if confinement is not None and index.why_confined(confinement, row):

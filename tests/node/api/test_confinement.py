@@ -276,3 +276,13 @@ async def test_no_requests_of_an_owner_reach_a_host_or_another_environment(site:
                 accepted += 1
                 assert beyond_the_boundary(replica.state) == wanted, (method, url, body)
     assert accepted > 50
+
+
+@pytest.mark.parametrize("role", ["restricted", "readonly"])
+async def test_owner_cannot_demote_an_administrator(site: Site, role: str) -> None:
+    member = {"externalIdType": "rancher_id", "externalId": "1a1", "role": role}
+    assert (await site.ask("POST", f"{INSIDE}?changemember", member)).status < 300
+    site.role, replica = "admin inside", site.world.replica
+    assert (await site.ask("POST", "containers", {**PLAIN, "privileged": True})).status == 201
+    shell = tickets.read(KEYS, (await site.ask("POST", "alone?execute", SHELL)).body["token"], replica.now)
+    assert why_no_shell(Index(replica.state), shell or {}, replica.now) is None
