@@ -77,7 +77,7 @@ class Webhooks:
             await node.linearizable_read(READ_TIMEOUT)
             row = self._find(request)
             command = self._command_for(row)
-            if is_new := not is_requested(row.stack, is_restricted=command.is_restricted):
+            if is_new := not is_requested(row.stack, command):
                 await node.replica.submit(command)
         except RefusedError as refused:
             error = ApiError(refused.code, str(refused))

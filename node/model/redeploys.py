@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from node.model.environments import Issuer
+from node.model.environments import Confinement, Issuer
 from node.model.features import Since
 
 
@@ -33,6 +33,8 @@ class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """The caller's display name."""
     is_confined: bool = False
     """Whether the caller has only the rights of the role `restricted`."""
+    confinement: Annotated[Confinement | None, Since(5)] = None
+    """The caller's limits; None if it may have privileges on hosts."""
 
 
 RedeployStatus = Literal["upgrading", "upgraded", "unchanged", "stopped", "failed"]

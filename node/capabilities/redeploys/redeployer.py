@@ -65,7 +65,8 @@ class Redeployer:
         assert redeploy is not None
         try:
             if move.command is not None:
-                await self.replica.submit(replace(move.command, who=redeploy.who, is_restricted=redeploy.is_confined))
+                limited = replace(move.command, is_restricted=redeploy.is_confined, confinement=redeploy.confinement)
+                await self.replica.submit(replace(limited, who=redeploy.who))
         except RefusedError as refusal:
             move = outcome(move.service, "failed", str(refusal))
         if move.step is not None:

@@ -7,7 +7,7 @@ secret URL that requests a redeploy.
 from msgspec.structs import asdict, replace
 
 from node.commands import AddWebhook, AdvanceRedeploy, RedeployStack, RemoveWebhook
-from node.model import Done, Redeploy, RedeployRequest, RefusedError, Stack
+from node.model import Confinement, Done, Redeploy, RedeployRequest, RefusedError, Stack
 from node.state.handlers import handles
 from node.state.tables.stacks import live_stack
 from node.state.txn import Txn
@@ -48,13 +48,15 @@ def remove_webhook(txn: Txn, command: RemoveWebhook) -> Done:
     return Done("stack", stack.id)
 
 
-def is_requested(stack: Stack, *, is_restricted: bool) -> bool:
-    """Return whether the stack already has a pending redeploy request that makes a new request redundant.
+def _rank(is_restricted: bool, confinement: Confinement | None) -> tuple[bool, ...]:
+    """Return a sort key for requesters: restricted members, keys for one stack, confined members, all others."""
+    return not is_restricted, confinement is None, confinement == Confinement()
 
-    `is_restricted` says that the new requester may not change privileged services. Any pending request covers a
-    restricted requester. An unrestricted requester is covered only by a pending request that is unrestricted too.
-    """
-    return stack.redeploy_request is not None and (is_restricted or not stack.redeploy_request.is_confined)
+
+def is_requested(stack: Stack, command: RedeployStack) -> bool:
+    """Return whether the stack already has a pending redeploy request with at least the rights of `command`."""
+    pending, wanted = stack.redeploy_request, _rank(command.is_restricted, command.confinement)
+    return pending is not None and _rank(pending.is_confined, pending.confinement) >= wanted
 
 
 @handles(RedeployStack)
@@ -64,8 +66,10 @@ def redeploy_stack(txn: Txn, command: RedeployStack) -> Done:
     if stack.previous is not None:
         way = f"`node stack finish {stack.name}` or `node stack rollback {stack.name}`"
         raise RefusedError("Conflict", f"the upgrade of {stack.name} to new files is not finished: first {way}")
-    if not is_requested(stack, is_restricted=command.is_restricted):
-        request = RedeployRequest(who=command.who[:MAX_TEXT], is_confined=command.is_restricted)
+    if not is_requested(stack, command):
+        request = RedeployRequest(
+            who=command.who[:MAX_TEXT], is_confined=command.is_restricted, confinement=command.confinement
+        )
         txn.put(replace(stack, redeploy_request=request))
     return Done("stack", stack.id)
 

@@ -14,7 +14,7 @@ from node import commands as c
 from node.api.webhooks import MAX_AUDITED, MAX_WAITING
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.http.server.messages import Request
-from node.model import UNRESOLVED, Container, ImageBuild, RefusedError, Service
+from node.model import UNRESOLVED, Confinement, Container, ImageBuild, RefusedError, Service
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.tables.redeploys import MAX_WEBHOOKS
 from tests.fakes.replica import FakeReplica
@@ -252,3 +252,27 @@ async def test_webhook_of_a_restricted_member_has_no_more_rights_than_that_role(
         assert (await shop.call()).status == 403
         with pytest.raises(RefusedError, match="restricted"):
             shop.replica.apply(c.AddWebhook(id=1, webhook=replace(hook, key="k", name="n"), is_restricted=True))
+
+
+@pytest.mark.parametrize("limits", [{}, {"stackId": "1e1"}])
+async def test_confined_redeploy_pulls_no_tag_of_a_privileged_container(autojump_clock: MockClock, limits: Any) -> None:
+    async with opened() as shop:
+        root = launch(image_uuid="docker:app", privileged=True)
+        shop.replica.apply(c.CreateContainer(uuid="root", environment_id=5, name="root", launch=root))
+        shop.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=False))
+        key, shop.tags["db"] = await shop.client.make(f"{SCOPE}/apikeys", limits), 101
+        member = Client(shop.replica, key=(key["publicValue"], key["secretValue"]))
+        assert (await member.post(f"{SCOPE}/environments/1e1?action=redeploy")).status < 300
+        await trio.sleep(30)
+        assert {row.image for row in shop.replica.state.pull_tasks.values()} == {"db"}
+        assert shop.runs("db", 101)
+
+
+def test_merged_requests_have_the_rights_of_the_least_confined() -> None:
+    replica = Shop().replica
+    for who, confinement in (("key", Confinement(stack_id=1)), ("member", Confinement()), ("admin", None)):
+        replica.apply(c.RedeployStack(id=1, who=who, confinement=confinement))
+        replica.apply(c.RedeployStack(id=1, who="late", confinement=Confinement(stack_id=1)))
+        request = replica.state.stacks[1].redeploy_request
+        assert request is not None
+        assert (request.who, request.confinement) == (who, confinement)
