@@ -28,11 +28,11 @@ from node.http.server.websocket import SocketServer
 from node.model import Container, Service, State, host_of_node
 from node.network.overlay.address_guard import AddressGuard
 from node.parts import Part
-from node.plan.host.overlay_rules import METADATA_PORT
 from node.plan.host.waking import Topic
 from node.ports import EngineError, Replica
 from node.runtime.turns import BurstLimiter
 from node.runtime.wakeup import Wakeup
+from node.state.rules.published import METADATA_PORT
 from protocol.ids import NodeId
 
 MIB = 1024 * KIB

@@ -16,7 +16,8 @@ from node.network.overlay import conntrack, firewall
 from node.network.overlay.address_guard import ContainerRun, FoundPorts
 from node.network.overlay.overlay import FAILURES, Overlay
 from node.plan.host.bridge_rules import BridgeLink, BridgeRules, render_tables
-from node.plan.host.overlay_rules import BRIDGE_TABLE, METADATA_PORT, digest
+from node.plan.host.overlay_rules import BRIDGE_TABLE, digest
+from node.state.rules.published import METADATA_PORT
 
 IP_FREEBIND = 15
 """ip(7); `socket` has no name for it before Python 3.13."""

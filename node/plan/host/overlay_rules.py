@@ -7,6 +7,7 @@ routes are. `node/network/overlay/firewall.py` loads the text; nothing here runs
 from hashlib import sha256
 
 from node.plan.host.overlay_model import OverlayConfig
+from node.state.rules.published import METADATA_PORT
 from protocol.probe import MAGIC
 
 TABLE = "inet corral"
@@ -18,11 +19,6 @@ DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of others in iptables."""
 CHAINS = ("INPUT", "DOCKER-USER")
-METADATA_PORT = 942
-"""The port to which metadata requests for port 80 are redirected.
-
-The metadata server cannot listen on 80, which a container may publish on all addresses. Only root can bind this port.
-"""
 HOST_SERVICE_PORTS = (
     ("udp", 53),
     ("tcp", 53),

@@ -21,6 +21,11 @@ _PORT = re.compile(
     r"(?:(?:(?P<bind>[^:/]*|\[[0-9a-fA-F:]{2,39}\]):)?(?P<public>[0-9]*):)?(?P<private>[0-9]+)(?:/(?P<protocol>[a-zA-Z]+))?\Z"
 )
 
+METADATA_PORT = 942
+"""The port to which metadata requests for port 80 are redirected.
+
+The metadata server cannot listen on 80, which a container may publish on all addresses. Only root can bind this port.
+"""
 DNS_PORT = 53
 _ANY_IPV4 = frozenset({"", "0.0.0.0"})
 DNS_PORT_HINT = f"publish it on one address of the host, ADDRESS:{DNS_PORT}:{DNS_PORT}/udp"
@@ -129,6 +134,16 @@ def check_dns_port(launch: LaunchConfig) -> None:
         if spec.public == DNS_PORT and spec.bind in taken:
             message = f"port {port_text(spec)} of every host is in use as the DNS server of Corral"
             raise RefusedError("InvalidOption", f"{message}: {DNS_PORT_HINT}", "ports")
+
+
+def check_metadata_address(launch: LaunchConfig) -> None:
+    """Raise RefusedError if `launch` publishes on the address of DNS and metadata, or on the metadata server's port."""
+    for spec in wanted_ports(launch):
+        covers_server = spec.bind in ANY_ADDRESS and (spec.protocol, spec.public) == ("tcp", METADATA_PORT)
+        if spec.bind == NAMESERVER_ADDRESS or covers_server:
+            what = f"port {port_text(spec)}" if covers_server else NAMESERVER_ADDRESS
+            message = f"{what} is reserved for Corral's DNS and metadata servers: publish on an address of the host"
+            raise RefusedError("InvalidOption", message, "ports")
 
 
 def effective_binding(host: Host, port: PortBinding) -> PortBinding:

@@ -45,7 +45,7 @@ from node.state.rules.configs import (
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.networks import check_networks
-from node.state.rules.published import check_dns_port, has_address, wanted_ports
+from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
 from node.state.rules.single_writer import check_single_writer, contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
@@ -199,11 +199,13 @@ def _addresses_of(host: Host) -> str:
 
 
 def check_published(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
-    """Raise RefusedError if a published port collides with Corral's DNS server or binds an unknown address.
+    """Raise RefusedError if a published port collides with DNS or metadata, or binds an unknown address.
 
     An address is unknown if the environment has hosts and none of them has that address.
     """
     check_dns_port(launch)
+    if txn.feature_level >= 5:
+        check_metadata_address(launch)
     binds = {spec.bind for spec in wanted_ports(launch) if spec.bind}
     if not binds:
         return

@@ -286,3 +286,18 @@ async def test_owner_cannot_demote_an_administrator(site: Site, role: str) -> No
     assert (await site.ask("POST", "containers", {**PLAIN, "privileged": True})).status == 201
     shell = tickets.read(KEYS, (await site.ask("POST", "alone?execute", SHELL)).body["token"], replica.now)
     assert why_no_shell(Index(replica.state), shell or {}, replica.now) is None
+
+
+@pytest.mark.parametrize("port", ["169.254.169.250:80:80", "[::ffff:a9fe:a9fa]:443:80", "942:80", "0.0.0.0:942:80"])
+async def test_nobody_publishes_where_dns_and_metadata_listen(site: Site, port: str) -> None:
+    inside, config = {"environmentId": site.made["stack free"]["id"], "name": "new"}, {**PLAIN, "ports": [port]}
+    for what, body in (
+        ("containers", config),
+        ("services", {**inside, "launchConfig": PLAIN, "secondaryLaunchConfigs": [{**config, "name": "side"}]}),
+        ("loadbalancerservices", {**inside, "launchConfig": {"ports": [port]}}),
+        ("mine?upgrade", upgrade({"dataVolumes": ["mine:/mine"], "ports": [port]})),
+    ):
+        answer = await site.ask("POST", what, body)
+        assert (answer.status, "metadata" in answer.body.get("detail", "")) == (422, True), body
+    site.world.replica.restore(replace(site.start, feature_level=4))
+    assert (await site.ask("POST", "containers", config)).status == 201
