@@ -31,6 +31,8 @@ SCOPES = ("profile", "email", "groups", "offline_access")
 """The scopes that are requested by default, if the provider supports them."""
 LEEWAY = 120
 """Seconds by which clocks may differ."""
+MAX_TRIED_KEYS = 16
+"""The most keys that are tried on one ID token; a `kid` usually selects a single key."""
 
 Claims = Mapping[str, Any]
 
@@ -79,9 +81,9 @@ def verify_id_token(token: str, keys: Sequence[dict[str, Any]], settings: OidcSe
         header = jwt.get_unverified_header(token)
         if (algorithm := header.get("alg")) not in ALGORITHMS:
             raise jwt.InvalidAlgorithmError("have the provider sign with RS256, or another asymmetric algorithm")
-        for key in keys:
-            if key.get("use", "sig") != "sig" or header.get("kid") not in (None, key.get("kid")):
-                continue
+        # `d` marks a private key. Loading one can block all threads for minutes, and anybody could sign with it.
+        usable = (key for key in keys if key.get("use", "sig") == "sig" and "d" not in key)
+        for key in [each for each in usable if header.get("kid") in (None, each.get("kid"))][:MAX_TRIED_KEYS]:
             with suppress(jwt.InvalidSignatureError, jwt.InvalidKeyError, jwt.PyJWKError):
                 claims = jwt.decode(
                     token,

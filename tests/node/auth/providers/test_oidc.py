@@ -90,6 +90,7 @@ def test_groups_come_from_the_token_or_else_from_userinfo(oidc: Oidc, liar: Liar
         ("signer", (SECRET * 2, "HS256"), "asymmetric"),
         ("keys", [public(KEY) | {"use": "enc"}], "none of the provider's keys"),
         ("keys", [{"kty": "oct", "k": "c2VjcmV0", "alg": "HS256"}], "not valid"),
+        ("keys", [public(OTHER_KEY)] * 100 + [public(KEY)], "none of the provider's keys"),
         ("tokens", {"id_token": None}, "not valid"),
         ("userinfo", {"sub": "18", "groups": ["admins"]}, "another person"),
         ("discovery", {"issuer": "https://evil.example"}, "calls itself"),
@@ -138,3 +139,10 @@ def test_the_secret_goes_into_the_form_if_the_provider_wants_that(oidc: Oidc, li
     liar.discovery = {"token_endpoint_auth_methods_supported": ["client_secret_post"]}
     oidc.finish(REDIRECT, "code")
     assert liar.asked["client_secret"] == SECRET
+
+
+def test_a_private_key_in_the_key_set_is_not_loaded(oidc: Oidc, liar: Liar) -> None:
+    liar.keys.insert(0, {"kty": "RSA", "alg": "RS256", "e": "AQAB", "n": "_" * 2400, "d": "f" * 2400})
+    began = time.thread_time()
+    assert oidc.finish(REDIRECT, "code").identity.id == "17"
+    assert time.thread_time() - began < 2
