@@ -43,6 +43,8 @@ class AccountConfirmer:
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _alarms: tuple[str, ...] = ()
     _failures: list[ProviderError] = field(default_factory=list)
+    _rotated: dict[int, dict[str, str]] = field(default_factory=dict, repr=False)
+    """Account id → its stored OAuth token → the token that has replaced it at the provider, and is not stored yet."""
 
     @property
     def part(self) -> Part:
@@ -93,9 +95,14 @@ class AccountConfirmer:
                 self._failures += [error] if error.step in ("connection", "certificate", "bind") else []
 
     async def _confirm(self, provider: LoginProvider, row: ExternalAccount) -> None:
-        before = ProviderUser(_identity(row.identity), tuple(map(_identity, row.groups)), self.calls.token_of(row))
+        stored = self.calls.token_of(row)
+        token = self._rotated.get(row.id, {}).get(stored, stored)
+        before = ProviderUser(_identity(row.identity), tuple(map(_identity, row.groups)), token)
         try:
             person = await self.calls.call(provider, "confirm", lambda each: each.confirm(before))
+        except ProviderError as error:
+            self._rotated[row.id] = {stored: error.new_token or token}
+            raise
         except LoginRefused as refused:
             if row.confirmed_until:
                 log.info("account 1a%d loses its access: %s", row.id, refused)
@@ -103,8 +110,9 @@ class AccountConfirmer:
                     ConfirmPerson(id=row.id, before=row.confirmed_until, identity=row.identity, valid_ms=0)
                 )
             return
+        self._rotated[row.id] = {stored: person.token}
         identity, groups = stored_identity(person.identity), stored_groups(person)
-        secret = None if person.token == before.token else await self.calls.seal_token(row.realm, person)
+        secret = None if person.token == stored else await self.calls.seal_token(row.realm, person)
         is_due = row.confirmed_until - self.now_ms() < VALID_MS - RENEW_MS
         if is_due or secret is not None or (identity, groups) != (row.identity, row.groups):
             await self.replica.submit(
@@ -117,6 +125,7 @@ class AccountConfirmer:
                     valid_ms=VALID_MS,
                 )
             )
+        del self._rotated[row.id]
 
 
 def _identity(row: ExternalIdentity) -> ProviderIdentity:

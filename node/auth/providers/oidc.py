@@ -149,10 +149,14 @@ class Oidc:
         """Revalidate a user with their refresh token. If the result has a new token, the old one is spent."""
         if not person.token:
             raise ProviderError("token", "the provider gave no refresh token: allow the scope offline_access there")
-        keys = self._keys()  # First, since a failure after the refresh loses the new token.
+        keys = self._keys()  # First, so that a failure here spends no token.
         tokens = self._require_tokens({"grant_type": "refresh_token", "refresh_token": person.token})
-        claims = verify_id_token(tokens.id_token, keys, self._settings, None) if tokens.id_token else {}
-        return self._person(person.identity.id, claims, tokens, person.token)
+        try:
+            claims = verify_id_token(tokens.id_token, keys, self._settings, None) if tokens.id_token else {}
+            return self._person(person.identity.id, claims, tokens, person.token)
+        except ProviderError as error:
+            error.new_token = tokens.refresh_token
+            raise
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
         """Return `text` as a group name, since OpenID Connect has no search."""

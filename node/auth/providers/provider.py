@@ -18,6 +18,8 @@ class ProviderError(Exception):
     def __init__(self, step: Step, message: str) -> None:
         super().__init__(message)
         self.step = step
+        self.new_token: str | None = None
+        """The user's new OAuth token, if `Provider.confirm` had spent the old token before it failed."""
 
 
 class LoginRefused(Exception):

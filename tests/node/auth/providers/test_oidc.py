@@ -3,15 +3,26 @@
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from math import inf
 from typing import Any
 
 import jwt
+import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from node.auth.providers.calls import stored_identity
+from node.auth.providers.confirmations import AccountConfirmer
+from node.auth.providers.kinds import make_provider
 from node.auth.providers.oidc import Oidc, OidcSettings
 from node.auth.providers.provider import LoginRefused, ProviderError, ProviderUser, Redirect
+from node.commands import AdmitPerson
+from protocol.seal import public_of
 from tests.fakes.oauth_servers import CLIENT, SECRET, Reply, json_server
+from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.sealed import PRIVATE
+from tests.fakes.states import admit
+from tests.node.api.client import Client
 
 pytestmark = pytest.mark.tier(2)
 
@@ -146,3 +157,23 @@ def test_a_private_key_in_the_key_set_is_not_loaded(oidc: Oidc, liar: Liar) -> N
     began = time.thread_time()
     assert oidc.finish(REDIRECT, "code").identity.id == "17"
     assert time.thread_time() - began < 2
+
+
+async def test_a_rotated_refresh_token_outlasts_a_failed_confirmation(liar: Liar) -> None:
+    replica = FakeReplica()
+    replica.apply(msgspec.structs.replace(admit(1), seal_key=public_of(PRIVATE)))
+    root = Client(replica, is_local=True)
+    calls = root.api.context.access.providers
+    calls.make, calls.timeout = make_provider, inf
+    await root.make("/v1/oidcconfigs", {"issuer": liar.issuer, "clientId": CLIENT, "clientSecret": SECRET})
+    [provider] = replica.state.login_providers.values()
+    person = await calls.call(provider, "login", lambda each: each.finish(REDIRECT, "code"))
+    who, secret = stored_identity(person.identity), await calls.seal_token(provider.realm, person)
+    login = AdmitPerson(uuid="u", provider_id=provider.id, identity=who, secret=secret, valid_ms=1000, sets_up=True)
+    account_id, confirmer = replica.apply(login).id, AccountConfirmer(ME, replica, calls, replica.now_ms)
+
+    liar.tokens, liar.discovery = {"refresh_token": "next"}, {"userinfo_endpoint": "http://127.0.0.1:1/"}
+    await confirmer.confirm_all(provider)
+    liar.tokens, liar.discovery = {"refresh_token": None}, {}
+    await confirmer.confirm_all(provider)
+    assert calls.token_of(replica.state.external_accounts[account_id]) == "next"
