@@ -108,9 +108,16 @@ def _log_in(session: ApiSession, kind: ProviderKind, login: str, from_stdin: boo
     return login
 
 
+def _is_required(session: ApiSession, kind: ProviderKind) -> bool:
+    """Return whether access control is on, through a provider of this kind. This needs no credentials."""
+    status = session.client.get("/v1/token")["data"][0]
+    return bool(status["security"] and status["authProvider"] == kind)
+
+
 def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> str:
     from node.cli.client import ApiFailure
 
+    was_required = _is_required(session, kind)
     click.echo(
         f"Open this address in a browser, and log in; it makes an administrator:\n  {draft['setUpUrl']}", err=True
     )
@@ -120,14 +127,18 @@ def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> s
         try:
             session.client.get(f"/v1/{kind}s/draft")
         except ApiFailure as failure:
-            # The draft is gone; with 401, access control was off until now.
-            if failure.status not in (401, 404):
+            if failure.status == 404:  # The draft was turned on, or replaced.
+                shown = session.client.get(f"/v1/{kind}s/{kind}")
+                is_on = shown["enabled"] and shown.get("uuid") == draft.get("uuid")
+            elif failure.status == 401 and not was_required:  # Turning it on ends open access and other providers.
+                is_on = _is_required(session, kind)
+            else:
                 raise
-            if session.client.get("/v1/token")["data"][0]["authProvider"] == kind:
+            if is_on:
                 return "the person who has just logged in"
             break
     raise CliError(
-        "nobody has logged in through the provider", "it is not turned on", "see `node audit`, and try again"
+        "nobody has logged in through this address", "your settings are not in use", "see `node audit`, and try again"
     )
 
 

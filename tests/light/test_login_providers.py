@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import httpx
@@ -95,3 +96,22 @@ def test_command_waits_for_the_login_in_the_browser(light: LightCluster) -> None
                 command.kill()
         assert "acme (github_org:100)" in run_node("access-control", "site-access", "--allow", "acme", *root).out
         assert "allowed" not in run_node("access-control", "site-access", "--revoke", "acme", *root).out
+
+
+def test_command_reports_no_login_if_its_draft_was_replaced(light: LightCluster) -> None:
+    first, pipe = light.found(), subprocess.PIPE
+    root = ("--socket", str(first.run / "api.sock"))
+    with json_server(GitHubStandIn().reply) as place, ExitStack() as stack:
+        words = ("--hostname", place, "--scheme", "http://", "--client-id", CLIENT, "--site-url", first.url)
+        argv = [sys.executable, "-m", "node", "access-control", "enable", "github", *words, "--password-stdin", *root]
+        commands = []
+        for _ in range(2):
+            command = stack.enter_context(subprocess.Popen(argv, stdin=pipe, stderr=pipe, text=True))
+            stack.callback(command.kill)
+            commands.append(command)
+            print(SECRET, file=command.stdin, flush=True)
+            assert command.stderr is not None
+            assert "Open this address" in command.stderr.readline()
+            url = command.stderr.readline().strip()
+        httpx.get(url, follow_redirects=True, trust_env=False, timeout=30)
+        assert [each.wait(30) for each in commands] == [1, 0]

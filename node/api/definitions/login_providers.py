@@ -58,7 +58,7 @@ def _values(kind: ProviderKind, call: Call, shown: ShownProvider) -> Values:
         "enabled": row is not None and row.state == "active",
         "accessMode": "restricted" if row is None else row.access_mode,
         "allowedIdentities": [external_values(each, call.urls) for each in (row.allowed if row else ())],
-        **({} if kind in DIRECTORIES else {"setUpUrl": _setup_url(call, row)}),
+        **({} if kind in DIRECTORIES else {"setUpUrl": _setup_url(call, row), "uuid": row and row.uuid}),
     }
 
 
@@ -174,6 +174,7 @@ def _definition(kind: ProviderKind) -> Definition:
             "enabled": define("boolean", CREATE | NULLABLE, is_filter=False),
             "name": define("string", is_filter=False),
             **({} if kind in DIRECTORIES else {"setUpUrl": define("string", is_private=True, is_filter=False)}),
+            **({} if kind in DIRECTORIES else {"uuid": define("string", NULLABLE, is_filter=False)}),
         },
         actions=(
             Action(
