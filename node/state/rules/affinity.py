@@ -27,8 +27,13 @@ def is_global(labels: Mapping[str, str]) -> bool:
     return labels.get(GLOBAL_LABEL, "").lower() == "true"
 
 
-def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str]) -> bool:
-    """Whether a container with `labels` may be on a host with `host_labels`."""
+def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str], *, trims: bool = True) -> bool:
+    """Whether a container with `labels` may be on a host with `host_labels`.
+
+    `trims` ignores spaces around `=`, as the scheduler does. Commands below feature level 5 are applied without that.
+    """
+    if trims:
+        labels = {key: ",".join(_entries(labels.get(key, ""))) for key in (HOST_LABEL, f"{HOST_LABEL}_ne")}
     have = {f"{name}={value}".lower() for name, value in host_labels.items()}
     return _pairs(labels, HOST_LABEL) <= have and have.isdisjoint(_pairs(labels, f"{HOST_LABEL}_ne"))
 

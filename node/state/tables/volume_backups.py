@@ -152,7 +152,8 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
         service = txn.table(Service).get(service_id)
         if service is None or service.removed is not None:
             continue
-        if not allows_host(repinned_launch(service.launch, dead, host).labels, host.rule_labels):
+        labels = repinned_launch(service.launch, dead, host).labels
+        if not allows_host(labels, host.rule_labels, trims=txn.feature_level >= 5):
             advice = "choose another host, or label this one with `node host label`"
             raise RefusedError("Conflict", f"the scheduling rules of {service.name} exclude {host.name}: {advice}")
 

@@ -3,6 +3,7 @@
 from typing import Literal
 
 import pytest
+from msgspec.structs import replace
 
 from node.commands import CreatePullTask, GiveUpPull, MarkHostDown, RemoveHost, ReportPull, SetHostState, UpdateHost
 from node.model import DEFAULT_ENVIRONMENT_ID, State
@@ -90,3 +91,9 @@ def test_oldest_task_that_is_over_makes_room_and_none_that_goes_on() -> None:
     state = done(state, ask())
     assert len(state.pull_tasks) == MAX_PULLS
     assert 5 not in state.pull_tasks
+
+
+@pytest.mark.parametrize(("level", "wanted"), [(4, {}), (5, {"h1": "pulling"})])
+def test_spaces_in_a_rule_count_as_little_as_for_the_scheduler(level: int, wanted: dict[str, str]) -> None:
+    state = replace(done(grown(2), UpdateHost(id=1, labels={"disk": "ssd"})), feature_level=level)
+    assert statuses(done(state, ask(labels={HOST_LABEL: "disk = ssd"}))) == wanted
