@@ -897,6 +897,7 @@ export interface Githubconfig extends Resource {
   readonly scheme: "https://" | "http://" | null;
   readonly setUpUrl: string;
   readonly siteUrl: string | null;
+  readonly uuid: string | null;
 }
 
 export interface HaproxyConfig extends Resource {
@@ -1528,6 +1529,7 @@ export interface Oidcconfig extends Resource {
   readonly scopes: string | null;
   readonly setUpUrl: string;
   readonly siteUrl: string | null;
+  readonly uuid: string | null;
 }
 
 export interface Openldapconfig extends Resource {

@@ -153,10 +153,10 @@ def test_the_secret_goes_into_the_form_if_the_provider_wants_that(oidc: Oidc, li
 
 
 def test_a_private_key_in_the_key_set_is_not_loaded(oidc: Oidc, liar: Liar) -> None:
-    liar.keys.insert(0, {"kty": "RSA", "alg": "RS256", "e": "AQAB", "n": "_" * 2400, "d": "f" * 2400})
-    began = time.thread_time()
-    assert oidc.finish(REDIRECT, "code").identity.id == "17"
-    assert time.thread_time() - began < 2
+    """Loading a private RSA key of 5 KB takes many seconds."""
+    liar.keys = [dict(jwt.algorithms.ECAlgorithm.to_jwk(KEY, as_dict=True))]
+    with pytest.raises(ProviderError, match="none of the provider's keys"):
+        oidc.finish(REDIRECT, "code")
 
 
 async def test_a_rotated_refresh_token_outlasts_a_failed_confirmation(liar: Liar) -> None:
