@@ -59,9 +59,10 @@ def test_site_and_stores_become_healthy_and_answer(cluster: Cluster, answers: di
     ping = "env -u REDISCLI_AUTH redis-cli -h redis.my-redis"
     assert "NOAUTH" in inside("my-redis_redis_1", f"{ping} ping")
     assert inside("my-redis_redis_1", f"{ping} -a {answers['PASSWORD']} ping") == "PONG\n"
-    assert (
-        inside("my-redis_redis_1", r"printf 'version\r\nquit\r\n' | nc memcached.my-memcached 11211")[:7] == "VERSION"
-    )
+    version = r"printf 'version\r\nquit\r\n' | timeout 3 nc memcached.my-memcached 11211 || true"
+    assert "VERSION" not in inside("my-redis_redis_1", version)
+    cluster.node("h1", "service", "link", "my-redis/redis", "my-memcached/memcached")
+    eventually(lambda: "VERSION" in inside("my-redis_redis_1", version), "the link opens the isolated stack")
 
 
 @contextmanager
@@ -81,7 +82,9 @@ def installed(cluster: Cluster, template: str, volumes: list[str], *options: str
 def test_postgres_takes_its_password_and_keeps_rows_through_a_restart(cluster: Cluster) -> None:
     def query(statement: str) -> str:
         url = f"postgresql://app:{passwords['PASSWORD']}@postgres.postgres/app"
-        return cluster.node("h1", "run", "--rm", "postgres:17-alpine", "--", "psql", url, "-Atc", statement)
+        return cluster.node(
+            "h1", "run", "--rm", "--stack", "postgres", "postgres:17-alpine", "--", "psql", url, "-Atc", statement
+        )
 
     cluster.lab.load("postgres", "h1", "h2")
     with installed(cluster, "postgres", ["postgres_data"]) as passwords:

@@ -8,6 +8,7 @@ import click
 
 from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
+from node.cli.commands.service_links import link, unlink
 from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
 from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
@@ -494,5 +495,5 @@ def remove_services(session: ApiSession, found: Sequence[NamedRow], names: Seque
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
 
 
-for _each in (explain, *COMMANDS):
+for _each in (explain, link, unlink, *COMMANDS):
     command.add_command(_each)

@@ -126,7 +126,9 @@ class NetworkPolicy:
         addresses = self._members.of_services(behind) | self._adopted.of_services(behind) if behind else {target}
         for address in sorted(addresses - self.peers_of(source) - {NAMESERVER_ADDRESS}):
             if stack := self.isolated.get(address):
-                return f"stack {stack.name} is isolated: link to the service, or share a network with it"
+                return (
+                    f"stack {stack.name} is isolated: add a link with `node service link`, or share a network with it"
+                )
             if self.is_internal(source):
                 return "the container has only internal networks: give its service one without `internal: true`"
         return None

@@ -89,3 +89,10 @@ def test_plan_says_where_isolation_does_not_hold_and_when_it_ends(served: Served
     made = by_api(served, "services: {web: {image: a, network_mode: bridge}}\n" + ON)
     assert "does not cover web" in str(made["warnings"])
     assert "turn isolation off" in str(by_api(served, PLAIN + OFF, "&dryRun=true")["warnings"])
+
+
+def test_links_are_added_and_removed_by_hand(typed: Typed, served: Served) -> None:
+    by_api(served, PLAIN)
+    for words, names in (("link --as sql", ["sql"]), ("unlink", [])):
+        lines(typed("service", *words.split(), "shop/web", "shop/db"))
+        assert [each.name for each in served.replica.state.services[1].links] == names
