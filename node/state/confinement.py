@@ -101,7 +101,7 @@ def check_confined(
                 raise RefusedError("Forbidden", why)
         if not _is_ordinary(old, new):
             raise RefusedError("Forbidden", needs_privileges(f"changing {m.TABLE_OF[type(old or new)]}", confinement))
-        if found := _find_privilege(new):
+        if found := _find_privilege(state, new):
             field, value = found
             message = needs_privileges(f"{field} {value[:60]!a}", confinement, _ALTERNATIVES.get(field, ""))
             raise RefusedError("Forbidden", message, field)
@@ -117,10 +117,10 @@ def _is_ordinary(old: Any, new: Any) -> bool:
     return isinstance(old or new, _ORDINARY_TYPES)
 
 
-def _find_privilege(row: object) -> tuple[str, str] | None:
+def _find_privilege(state: State, row: object) -> tuple[str, str] | None:
     """Return an API field, with its value, by which `row` reaches into a host."""
     if isinstance(row, Service | Container):
-        return next(host_privileges_of(row), None)
+        return next(host_privileges_of(row, state.feature_level), None)
     if not isinstance(row, m.VolumeTask):
         return None
     if row.dead_host_id:

@@ -70,6 +70,8 @@ GRAPH_TYPES: tuple[type[m.Row], ...] = tuple(_EDGE_FIELDS)
 """The types of the rows from which an `InfluenceGraph` is built."""
 _HOST: Asset = ("service", 0, "")
 """The root of the graph that has an edge to each privileged service and container, and to `_SOURCES`."""
+_HOST_AT_LEVEL_4: Asset = ("service", 0, "level 4")
+"""Stands in for `_HOST` below feature level 5, where more log options are privileges and `_SOURCES` is unprotected."""
 _SOURCES: Asset = ("endpoint", CLUSTER_WIDE, "")
 """Stands for the login providers and catalog sources, and has an edge to each of their endpoints."""
 _KEYS: Asset = ("balancer", 0, "")
@@ -89,17 +91,17 @@ def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
                 yield from launches_of(version.launch, version.sidekicks)
 
 
-def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
+def privileges_of(row: Service | Container, feature_level: int) -> Iterator[tuple[str, str]]:
     """Yield the fields that give a row privileges on its host or the keys of all domains, with their values."""
     if isinstance(row, Service) and is_built_in_balancer(row):
         yield "builtIn", "with the keys of all domains"
-    yield from host_privileges_of(row)
+    yield from host_privileges_of(row, feature_level)
 
 
-def host_privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
+def host_privileges_of(row: Service | Container, feature_level: int) -> Iterator[tuple[str, str]]:
     """Yield the fields that give a row privileges on its host, with their values."""
     for launch in launches_in(row):
-        yield from host_privileges(launch)
+        yield from host_privileges(launch, feature_level)
         if row.host_volume and row.host_volume in launch.named_volumes:
             yield "dataVolumes", row.host_volume
 
@@ -178,13 +180,20 @@ def _read(row: Service | Container) -> Iterator[Asset]:
 
 def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     """Return pairs of which the second can influence the first."""
-    owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row))
+    owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row, 4))
     is_copy = isinstance(row, Container) and row.service_id is not None  # Its service has the same labels.
     edges = set() if is_copy else {(each, owner) for each in (*_labels(row), *_served(row))}
     if not shared and not is_privileged and not edges:
         return edges  # A stand-alone container that nothing leads to.
     edges |= {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
-    return {*edges, (_HOST if any(host_privileges_of(row)) else _KEYS, owner)} if is_privileged else edges
+    return edges | {(root, owner) for root in _roots_of(row)} if is_privileged else edges
+
+
+def _roots_of(row: Service | Container) -> Iterator[Asset]:
+    """Yield the roots of the graph that have an edge to a row because of its privileges."""
+    for level, host in ((4, _HOST_AT_LEVEL_4), (5, _HOST)):
+        if any(privileges_of(row, level)):
+            yield host if any(host_privileges_of(row, level)) else _KEYS
 
 
 def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
@@ -318,7 +327,7 @@ class Protection(msgspec.Struct, frozen=True):
             if isinstance(row, Service) and row.launch.is_balancer:
                 refusal = f"your role restricted makes no load balancers: use a domain, or {ASK}"
                 yield Objection("the rights of a load balancer, which can read private keys", refusal)
-            for field, value in privileges_of(row) if isinstance(row, Service | Container) else ():
+            for field, value in privileges_of(row, state.feature_level) if isinstance(row, Service | Container) else ():
                 detail = f"{field} {value[:60]!a} gives privileges on the host that your role restricted lacks"
                 yield Objection(f"{field} {value[:200]}", f"{detail}: {ASK}", field)
         yield from self._selector_objections(state, written)
@@ -436,11 +445,11 @@ class InfluenceGraph:
 
     def protection(self, feature_level: int) -> Protection:
         """Return the assets that can influence anything privileged, or get at the keys of a load balancer."""
-        return self._reachable_from(feature_level, _HOST, _KEYS)
+        return self._reachable_from(feature_level, _HOST if feature_level >= 5 else _HOST_AT_LEVEL_4, _KEYS)
 
     def host_protection(self, feature_level: int) -> Protection:
         """Return the assets that can influence anything with privileges on a host, or logins and templates."""
-        return self._reachable_from(feature_level, _HOST)
+        return self._reachable_from(feature_level, _HOST if feature_level >= 5 else _HOST_AT_LEVEL_4)
 
     def protection_for(self, confinement: m.Confinement, feature_level: int) -> Protection:
         """Return the assets that a confined requester may only read.  A key for one stack gets at no private keys."""
@@ -464,7 +473,7 @@ class InfluenceGraph:
     def _influencers(self, asset: Asset, level: int, roots: tuple[Asset, ...]) -> Iterable[Asset]:
         kind, environment_id, address = asset
         if level < 5 or kind != "registry":
-            return (each for each in self._edges.get(asset, ()) if level >= 5 or each != _SOURCES)
+            return self._edges.get(asset, ())
         # Any member can create a load balancer, so its image must not make rows of other environments read-only.
         serves_hosts = _KEYS not in roots or asset in self.host_protection(level).reasons
         is_local = not serves_hosts or address.partition(":")[0] in ("localhost", "127.0.0.1")

@@ -17,6 +17,8 @@ DEFAULT_CAPABILITIES = frozenset({
 """Capabilities that Docker gives to all containers."""
 SAFE_LOG_DRIVERS = ("", "json-file", "local", "none")
 """Drivers that write to Docker's own folder or nowhere.  Others connect to sockets and services as the host."""
+ROTATION_OPTIONS = frozenset({"compress", "max-file", "max-size"})
+"""Log options that name no address or path, and so are safe with whatever default driver a host has."""
 VOLUME_DRIVERS = ("", "local")
 """Unprivileged volume drivers. Others are programs on the host, which may mount whatever a volume's name says."""
 RUNTIMES = ("", "runc")
@@ -45,8 +47,11 @@ def requests_api_key(labels: Mapping[str, str]) -> bool:
     return labels.get(AGENT_LABEL, "").lower() == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
 
 
-def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
-    """Yield (API field name, value as shown in messages) for each option that gives privileges on the host."""
+def host_privileges(launch: LaunchConfig, feature_level: int = 5) -> Iterator[tuple[str, str]]:
+    """Yield (API field name, value as shown in messages) for each option that gives privileges on the host.
+
+    Below `feature_level` 5, ROTATION_OPTIONS without a driver count too, as they do for replicas of release 0.4.
+    """
     if launch.privileged:
         yield "privileged", "true"
     if requests_api_key(launch.labels):
@@ -57,7 +62,7 @@ def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
         yield "pidMode", "host"
     if (launch.log_driver or "") not in SAFE_LOG_DRIVERS:
         yield "logConfig", f"driver {launch.log_driver}"
-    elif launch.log_options and not launch.log_driver:
+    elif not launch.log_driver and launch.log_options.keys() - (ROTATION_OPTIONS if feature_level >= 5 else ()):
         yield "logConfig", "without a driver, whose options go to that of the host,"
     if (launch.volume_driver or "") not in VOLUME_DRIVERS:
         yield "volumeDriver", str(launch.volume_driver)

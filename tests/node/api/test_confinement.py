@@ -1,6 +1,7 @@
 """Without the switch for host privileges, an environment is a boundary for its owners, members and keys."""
 
 from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -21,9 +22,9 @@ from node.capabilities.volumes.plan.snapshots import VolumeSnapshot
 from node.http.server.errors import ApiError
 from node.model import TABLE_OF, Confinement, RefusedError, State, TaskVolume
 from node.plan.leader.builder import finish
-from tests.fakes.replica import ME
+from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import FixedRepository
-from tests.fakes.states import admit, done, found
+from tests.fakes.states import admit, done, found, launch
 from tests.node.api.client import KEYS, make_service
 from tests.node.api.test_privileges import called
 from tests.node.api.test_restricted import ATTACKS, INSIDE, PLAIN, SHELL, VALUE, Attacker, Site, guarded, upgrade
@@ -83,6 +84,21 @@ async def test_way_to_a_host_needs_the_switch(site: Site, role: str, method: str
 async def test_refusal_first_advises_a_way_without_privileges(site: Site) -> None:
     answer = await site.ask("POST", "containers", {**PLAIN, "dataVolumes": ["/srv/data:/data"]})
     assert ": use a named volume" in answer.body["detail"]
+
+
+@pytest.mark.parametrize(("more", "status"), [({}, 201), ({"syslog-address": "unix:///run/any.sock"}, 403)])
+async def test_log_rotation_needs_no_driver(site: Site, more: dict[str, str], status: int) -> None:
+    options = {"max-size": "10m", "max-file": "3", "compress": "true", **more}
+    assert (await site.ask("POST", "containers", {**PLAIN, "logConfig": {"config": options}})).status == status
+
+
+@pytest.mark.parametrize("level", [4, 5])
+def test_log_rotation_without_a_driver_is_a_privilege_until_the_upgrade_is_finished(level: int) -> None:
+    create = c.CreateContainer(uuid="a", name="a", environment_id=5, launch=launch(log_options={"max-size": "10m"}))
+    replica = FakeReplica(done(found(feature_level=level), create))
+    for command in (replace(create, uuid="b", name="b"), c.SetContainerDesired(id=1, desired="removed", why="")):
+        with pytest.raises(RefusedError, match="privileges on") if level == 4 else nullcontext():
+            replica.apply(replace(command, is_restricted=True))
 
 
 async def test_members_deploy_build_publish_and_back_up_without_the_switch(site: Site) -> None:
