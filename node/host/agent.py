@@ -21,6 +21,7 @@ from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
 from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
 from node.capabilities.volumes.backups.quiescing import Quiescer
+from node.capabilities.volumes.foreign import check_foreign_volumes
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
@@ -398,6 +399,8 @@ class Agent:
                 with trio.CancelScope() as scope:
                     if isinstance(action, Pull):
                         self._pulls[action.key] = scope
+                    if isinstance(action, Create) and action.spec.is_confined:
+                        await self._check_foreign_volumes(action.spec.launch.named_volumes)
                     if isinstance(action, Launch):
                         await self._check_no_foreign_writer(action.exclusive_volumes)
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
@@ -418,6 +421,12 @@ class Agent:
             finally:
                 self._pulls.pop(action.key, None)
         self.wakeup.set()
+
+    async def _check_foreign_volumes(self, volumes: Iterable[str]) -> None:
+        state = self._consensus.state
+        if (host := host_of_node(state, self._me)) is None:
+            raise EngineError("failed", "this host was removed")
+        await check_foreign_volumes(self._engine, state, host.environment_id, volumes)
 
     async def _check_no_foreign_writer(self, volumes: Iterable[str]) -> None:
         """Raise EngineError if a running container that the cluster does not manage writes to one of `volumes`."""

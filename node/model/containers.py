@@ -152,6 +152,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
 
     If so, the container gets no volume that may expose the host's files, unless it is in `launch.volume_options`.
     """
+    trusted_volumes: Annotated[tuple[str, ...] | None, Since(5)] = None
+    """Empty if a user without host privileges wrote the launch config, otherwise None; see `Service`."""
     host_volume: str = ""
     """The name of a volume that its host has found to expose the host's files; empty if none."""
     killed_start: int | None = None

@@ -225,6 +225,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
 
     If so, the service gets no volume that may expose the host's files, unless it is in `launch.volume_options`.
     """
+    trusted_volumes: Annotated[tuple[str, ...] | None, Since(5)] = None
+    """The named volumes from before a user without host privileges first wrote a launch config; None until then."""
     host_volume: str = ""
     """The name of a volume that a host has found to expose its files, by a driver or options; empty if none."""
     had_several_writers: Annotated[bool, Since(5)] = False

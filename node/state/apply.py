@@ -218,7 +218,7 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
             protection.check(txn.view(), txn.changed_since(before))
         if command.confinement is not None:
             check_confined(txn.view(), protection, command.confinement, txn.changed_since(before))
-        for row in newly_confined(txn.changed_since(before)):
+        for row in newly_confined(txn.changed_since(before), txn.feature_level):
             txn.put(row)
     domains.settle_domains(txn, command, txn.changed_since(before))
     settle_vips(txn, txn.changed_since(before))

@@ -106,14 +106,27 @@ def host_privileges_of(row: Service | Container, feature_level: int) -> Iterator
             yield "dataVolumes", row.host_volume
 
 
-def newly_confined(written: Iterable[tuple[Any, Any]]) -> list[Service | Container]:
+def trusted_volumes_of(row: Service | Container) -> set[str]:
+    """Return the named volumes of a row that a user with host privileges is known to have chosen."""
+    names = {name for each in launches_in(row) for name in each.named_volumes}
+    if row.trusted_volumes is None or any(any(host_privileges(each)) for each in launches_in(row)):
+        return names
+    return names.intersection(row.trusted_volumes)
+
+
+def newly_confined(written: Iterable[tuple[Any, Any]], feature_level: int) -> list[Service | Container]:
     """Return copies with `is_confined` set of the services and containers that got a new launch config.
 
     `written` has the (old, new) rows of a restricted or confined requester. The flag makes hosts refuse volumes that
-    could expose the host, since only a host knows whether a volume name refers to one of its folders.
+    could expose the host, since only a host knows whether a volume name refers to one of its folders. Volumes that
+    the requester has added are left out of `trusted_volumes`.
     """
+
+    def trusted(old: Service | Container | None) -> tuple[str, ...] | None:
+        return tuple(sorted(trusted_volumes_of(old) if old else ())) if feature_level >= 5 else None
+
     return [
-        msgspec.structs.replace(new, is_confined=True)
+        msgspec.structs.replace(new, is_confined=True, trusted_volumes=trusted(old))
         for old, new in written
         if isinstance(new, Service | Container)
         if old is None or any(each not in launches_in(old) for each in launches_in(new))

@@ -38,7 +38,7 @@ from node.api.derived.rows import (
 from node.api.derived.volume_users import VolumeUser, copy_status, homes_by_name, users_by_name, users_of
 from node.commands import ForgetVolume
 from node.http.server.errors import ApiError
-from node.model import Container, Service, State
+from node.model import Container, Host, Service, State
 from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
 from node.state.resources.volume_claims import VolumeClaim, blocking_claim
@@ -167,6 +167,14 @@ async def _check_unused(state: State, row: Volume) -> None:
         raise ApiError("Conflict", f"{row.name or row.path} stays: {why}")
 
 
+async def _check_not_foreign(call: Call, host: Host, name: str) -> None:
+    """Require host privileges unless the host says that Corral has created the volume, or that it does not exist."""
+    await call.node.volumes.refresh([host])
+    seen = _on_disk(call, host.id).get(name)
+    if not (seen and seen.is_own) and await call.node.volumes.find([host], [name]) != {host.id: set()}:
+        call.require_host_privileges(host.environment_id, "removing a volume that may not be Corral's", "name")
+
+
 def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
     """Remove a volume from Docker first, then from the state: the other order could leave it orphaned."""
 
@@ -178,6 +186,8 @@ def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
         host = state.hosts.get(row.host_id)
         if host is None or host.removed is not None:
             raise ApiError("Conflict", "its host cannot be asked: use `docker volume rm` there")
+        if call.confinement is not None and row.engine_name is not None:
+            await _check_not_foreign(call, host, row.engine_name)
         try:
             if row.engine_name is not None:
                 await node.volumes.remove(host, row.engine_name)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from node.ports import EngineVolume
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, write
@@ -48,3 +49,16 @@ def test_key_of_an_environment_runs_privileged_containers_only_with_the_switch(
     assert typed("env", "update", "Default", "--host-privileges", "--yes").code == 0
     use_key(typed, served, monkeypatch)
     lines(compose("up -d"))
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+def test_key_removes_only_volumes_that_corral_has_created(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch, is_own: bool
+) -> None:
+    served.replica.round_ms = 1000
+    served.engine.named_volumes["data"] = EngineVolume("data", is_own)
+    use_key(typed, served, monkeypatch)
+    assert typed("service", "create", "shop/db", "db", "--create-stack", "-v", "data:/data").code == 0
+    assert typed("service", "rm", "shop/db", "--yes").code == 0
+    is_refused = "--host-privileges" in typed("volume", "rm", "data", "--yes").err
+    assert (is_refused, "data" in served.engine.named_volumes) == (not is_own, not is_own)

@@ -11,11 +11,13 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import (
+    CreateContainer,
     CreateService,
     CreateStack,
     RemoveService,
     RestartContainer,
     SetContainerDesired,
+    UpdateEnvironment,
     UpdateService,
     UpgradeService,
 )
@@ -23,10 +25,10 @@ from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import NAME_LABEL, MemoryEngine
 from node.host.agent import ENGINE_RETRY, MAX_PARALLEL_STEPS, Agent
-from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
+from node.model import DEFAULT_ENVIRONMENT_ID, Confinement, Container, LaunchConfig
 from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.spec import UUID_LABEL
-from node.ports import ContainerSpec, EngineContainer, EngineError, Login, MountingContainer
+from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVolume, Login, MountingContainer
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch
 
@@ -510,3 +512,43 @@ async def test_foreign_writer_costs_no_running_container(autojump_clock: MockClo
         await host.consensus.submit(UpgradeService(id=service_id, launch=newer))
         await trio.sleep(20)
         assert [(row.seen.status, row.seen.starts) for row in host.rows()] == [("running", 2), ("error", 0)]
+
+
+@pytest.mark.parametrize(
+    ("before", "is_own", "has_switch", "runs"),
+    [
+        (LAUNCH, False, False, False),
+        (DATABASE, False, False, True),
+        (LAUNCH, True, False, True),
+        (LAUNCH, False, True, True),
+    ],
+    ids=["foreign", "adopted", "own", "with host privileges"],
+)
+async def test_members_upgrade_adds_no_foreign_volume(
+    autojump_clock: MockClock, before: LaunchConfig, is_own: bool, has_switch: bool, runs: bool
+) -> None:
+    async with one_host() as host:
+        host.engine.named_volumes["db"] = EngineVolume("db", is_own)
+        await host.consensus.submit(UpdateEnvironment(id=DEFAULT_ENVIRONMENT_ID, allows_host_privileges=has_switch))
+        service_id = await host.create_service(launch=before)
+        await until(lambda: host.are_running(1))
+        for image in ("db:2", "db:3"):
+            newer = launch(image_uuid=f"docker:{image}", data_volumes=DATABASE.data_volumes)
+            await host.consensus.submit(UpgradeService(id=service_id, launch=newer, confinement=Confinement()))
+            await trio.sleep(30)
+            assert any(row.launch.image == image and row.seen.status == "running" for row in host.rows()) == runs
+
+
+async def test_foreign_volume_is_mounted_only_after_an_administrator_has_chosen_it(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        host.engine.named_volumes["db"] = EngineVolume("db", False)
+        reader = launch(data_volumes=("db:/data:ro",))
+        await host.consensus.submit(
+            CreateContainer(
+                uuid="a", name="a", environment_id=DEFAULT_ENVIRONMENT_ID, launch=reader, confinement=Confinement()
+            )
+        )
+        await trio.sleep(10)
+        assert (host.held(), "created outside Corral" in str(host.rows()[0].seen.message)) == ([], True)
+        await host.create_service(launch=DATABASE)
+        await until(lambda: host.are_running(2))

@@ -28,6 +28,7 @@ from node.capabilities.volumes.backups.restic import (
     read_listing,
 )
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
+from node.capabilities.volumes.foreign import check_foreign_volumes
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, REPLACING
@@ -158,6 +159,8 @@ class VolumeTaskRun:
 
     async def run(self) -> str:
         """Run the task and return a summary of what was done."""
+        names = (each.name for each in self.task.volumes if not is_folder(each.name))
+        await check_foreign_volumes(self.engine, self.state, self.task.environment_id, names)
         self.progress = "opening the repository"
         await self.restic.check()
         await (self._back_up() if self.task.operation == "backup" else self._restore())

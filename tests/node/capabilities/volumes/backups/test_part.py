@@ -32,7 +32,7 @@ from node.config import Folders
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
-from node.ports import EngineError, MountingContainer
+from node.ports import EngineError, EngineVolume, MountingContainer
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
@@ -481,3 +481,15 @@ async def test_no_repository_is_opened_for_an_environment_that_is_not_accepted()
     state = replace(state, hosts={}, environments={5: replace(state.environments[5], creator=99)})
     with pytest.raises(ResticError, match="accepted"):
         await open_repository(state, 5, SEAL_PRIVATE, Folders())
+
+
+async def test_foreign_volume_is_backed_up_and_restored_only_if_it_was_adopted(site: Site) -> None:
+    site.engine.named_volumes |= {name: EngineVolume(name, False) for name in ("db", "portainer")}
+    site.rows(more=1)
+    async with site.daemon():
+        assert not (await site.does(mode="paused")).has_failed
+        (snapshot,) = await whole_snapshots(site)
+        other = replace(DB, title="portainer", name="portainer", snapshot=snapshot)
+        for operation in ("backup", "restore"):
+            assert "outside Corral" in (await site.does(operation=operation, mode="paused", volumes=(other,))).message
+    assert site.rows("portainer") == 0
