@@ -18,7 +18,7 @@ NETWORKS_OF_LABEL = "corral.networks_of"
 ISOLATION_SETTING = "stack.isolated"
 """The name of the setting that, if `true`, isolates each new stack that does not say otherwise."""
 
-_NAME = re.compile(r"[\w.-]{1,128}", re.ASCII)
+_NAME = re.compile(r"[A-Za-z0-9_.-]{1,128}")
 
 
 def network_names(service: ServiceConfig, stack: str) -> set[str]:

@@ -170,6 +170,7 @@ async def test_null_empties_whatever_of_a_service_may_be_null() -> None:
     }
     assert {"description", "metadata"} <= may_be_null.keys()
     may_be_null["skipDependencies"] = list(may_be_null["dependsOn"])  # It takes no other names.
+    may_be_null["networks"] = [{"type": "serviceNetwork", "name": "back", "sharedName": "edge", "internal": True}]
     changed = (await client.put(new["links"]["self"], may_be_null)).body
     assert {name: changed[name] for name in may_be_null} == may_be_null
     emptied = (await client.put(new["links"]["self"], dict.fromkeys(may_be_null))).body
