@@ -1235,8 +1235,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "rollback makes the old containers again",
         UPGRADES,
-        'plan.emit(SetContainerDesired(id=slot.wanted.id, desired="running", why=why))',
-        "plan.emit(removal(slot.wanted, why))",
+        "plan.emit(_bring_back(plan, service, slot.wanted, slot.other))",
+        'plan.emit(removal(slot.wanted, "rolled back"))',
         SERVICES,
     ),
     Bug(
