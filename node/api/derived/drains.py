@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, Host, LeftPod, State
-from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
+from node.plan.leader.placement.staying import AwaitedJobs, why_awaits_upgrade, why_unit_stays
 from node.state.jobs import has_ended
 from node.state.rules.affinity import is_global
 from node.state.service_states import STEADY_STATES
@@ -99,8 +99,10 @@ def _move_progress(
     if row.desired != "running":
         return "moving", "it stops"
     service = None if row.service_id is None else state.services.get(row.service_id)
-    if (why := why_unit_pinned(jobs, service, unit)) is not None:
+    if (why := why_unit_stays(jobs, service, unit)) is not None:
         return "staying", why
+    if service is not None and (why := why_awaits_upgrade(service, unit)) is not None:
+        return "waiting", why
     new = replacing.get(row.id)
     if new is not None and new.host_id is not None:
         detail = f": {new.seen.message}" if new.seen.message else ""

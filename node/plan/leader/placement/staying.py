@@ -69,22 +69,29 @@ class AwaitedJobs:
 
 
 def why_unit_pinned(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
-    """Return why a unit must stay on a host that is being drained, or None if it can be replaced elsewhere.
+    """Return why a unit cannot be replaced on another host now, or None if it can."""
+    return why_unit_stays(jobs, service, unit) or (None if service is None else why_awaits_upgrade(service, unit))
+
+
+def why_awaits_upgrade(service: Service, unit: Collection[Container]) -> str | None:
+    """Return why a unit is left to the upgrade or rollback of its service, or None if it is not."""
+    upgrade = service.upgrade
+    if upgrade is None or all(upgrade.made(row.create_index) == upgrade.made(service.create_index + 1) for row in unit):
+        return None
+    return f"the upgrade of {service.name} will replace it: if that is stuck, continue it or roll it back"
+
+
+def why_unit_stays(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
+    """Return why a unit stays on a drained host however long one waits, or None if it can leave.
 
     Besides the reasons of `why_pinned`, a unit stays if it is standalone (`service` is None), is a job that would start
-    over, awaits an upgrade, or is its service's only unit and would write to shared storage at the same time as its
-    replacement.
+    over, or is its service's only unit and would write to shared storage at the same time as its replacement.
     """
     if service is None:
         return "it belongs to no service, which would start another one"
     first = next((row for row in unit if not row.sidekick), None)
     if first is not None and runs_once(first.launch) and (why := _why_job_stays(jobs, service, first)):
         return why
-    upgrade = service.upgrade
-    if upgrade is not None and any(
-        upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
-    ):
-        return f"the upgrade of {service.name} would replace it: finish that or roll it back"
     why = next(filter(None, (why_pinned(jobs.state, row) for row in unit)), None)
     return why or (_why_writer_stays(jobs.state, unit) if service.scale == 1 else None)
 
