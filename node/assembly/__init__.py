@@ -200,7 +200,7 @@ class Node:
 
     def _make_operations(self) -> NodeOperations:
         host = self._host
-        removals = [each.remove_all for each in (host.orchestrator, host.agent, host.balancers)]
+        removals = [each.remove_all for each in (host.orchestrator, host.mover, host.agent, host.balancers)]
         return NodeOperations(
             self.identity,
             self.consensus,

@@ -16,6 +16,8 @@ import msgspec
 from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.errors import engine_error
 from node.engine.inspecting import parse_created_container
+from node.engine.own_containers import ROLE_LABEL
+from node.engine.rsync import HELPER_ROLE, MOVE_LABEL
 from node.plan.host.spec import CLUSTER_LABEL, DOCKER_NAME_PREFIX
 from node.ports import EngineError
 
@@ -26,7 +28,7 @@ BRIDGE_OPTION = "com.docker.network.bridge.name"
 
 
 class EngineLeftovers(msgspec.Struct, frozen=True):
-    """The Docker containers and networks that carry the label of any Corral cluster."""
+    """The Docker containers and networks that carry the label of any Corral cluster, or of a volume move."""
 
     containers: Mapping[str, str]
     """Names by Docker's id."""
@@ -46,6 +48,7 @@ def find_in_engine(url: str = DEFAULT_URL) -> EngineLeftovers:
         with closing(docker.APIClient(base_url=url, version="auto", timeout=LIST_TIMEOUT)) as client:
             ours = {"label": [CLUSTER_LABEL]}
             rows = [row for row in client.containers(all=True, filters=ours) if _is_ours(row)]
+            rows += client.containers(all=True, filters={"label": [MOVE_LABEL, f"{ROLE_LABEL}={HELPER_ROLE}"]})
             networks = client.networks(filters=ours)
     except Exception as error:
         known = engine_error(error)

@@ -19,6 +19,7 @@ import docker
 import docker.errors
 import trio
 
+from node.engine.own_containers import ROLE_LABEL
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE
 from node.plan.host.spec import CLUSTER_LABEL
@@ -27,6 +28,8 @@ from node.runtime.untrusted_files import read_head
 
 MOVE_LABEL = "io.corral.move"
 """Label with a move's uuid, on its containers and on the volumes that it created.  A move writes to no other volume."""
+HELPER_ROLE = "rsync"
+"""The value of `ROLE_LABEL` on the containers that copy."""
 PIPE_BYTES = 1024 * 1024
 CHUNK_BYTES = 240 * 1024
 NO_RSYNC = "rsync is not installed: run `apt-get install rsync` there, or `dnf install rsync`"
@@ -174,7 +177,7 @@ class RsyncCopier:
             "Image": image,
             "Entrypoint": ["/bin/sh", "-c", _COMMON + (_SEND if job.sends else _RECEIVE)],
             "Env": [f"LAST={'yes' if job.is_last else 'no'}", "LC_ALL=C"],
-            "Labels": {MOVE_LABEL: job.uuid, "io.corral.role": "rsync"},
+            "Labels": {MOVE_LABEL: job.uuid, ROLE_LABEL: HELPER_ROLE},
             "NetworkDisabled": True,
             "HostConfig": {
                 "Binds": [f"{work}:/work", *(f"{each}:{each}:ro" for each in programs)],

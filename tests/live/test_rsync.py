@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from node.engine.dockerd import DockerEngine
+from node.engine.leftovers import find_in_engine, remove_from_engine
 from node.ports import CopyPass, EngineError
 from scripts.lablib import Lab
 from tests.labs import own_lab
@@ -137,3 +138,17 @@ async def test_volume_that_the_move_has_not_made_is_neither_overwritten_nor_disc
     await pair.target.copier().make_room(MOVE, [], overwrites=False)
     await pair.target.copier().discard(MOVE, [NAME])
     assert precious.exists()
+
+
+async def test_container_of_an_interrupted_move_is_a_leftover_that_a_new_membership_removes(pair: Pair) -> None:
+    url, volume = f"unix://{pair.lab.docker_socket('h1')}", pair.folder("h1")
+    (volume / "row").write_text("kept")
+    sent, has_begun = trio.open_memory_channel[bytes](100)
+    job = CopyPass(MOVE, (NAME,), True, False)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(pair.source.copier().copy, job, trio.sleep_forever, sent.send)
+        await has_begun.receive()
+        remove_from_engine(find_in_engine(url), url)  # It blocks, so the copier cannot clean up itself.
+        users = pair.lab.exec("h1", ["docker", "ps", "--all", "--quiet", "--filter", f"volume={NAME}"]).stdout
+        nursery.cancel_scope.cancel()
+    assert (users, (volume / "row").read_text()) == ("", "kept")

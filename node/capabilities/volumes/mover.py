@@ -96,6 +96,13 @@ class VolumeMover:
                     wait = RETRY_AFTER
                 await self._wakeup.wait(at_most=wait)
 
+    async def remove_all(self) -> None:
+        """Remove the helper containers of all moves, because this host leaves the cluster; raises EngineError.
+
+        A host that was replaced never learns that its move has ended, and Docker would keep the volumes in use.
+        """
+        await self._copier.tidy(besides=())
+
     async def _reconcile(self, nursery: trio.Nursery) -> None:
         host = host_of_node(self.replica.state, self.me)
         targets = (move.target_id for each in self.replica.state.hosts.values() for move in each.volume_moves)
