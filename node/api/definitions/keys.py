@@ -176,7 +176,8 @@ def _token_values(call: Call, row: JoinToken) -> Values:
     shown = {}
     if secret is not None and row.state == "active" and why is None:
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
-        shown = _join_instructions(call, ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret))
+        token = ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret)
+        shown = _join_instructions(call, token, row.uses_left)
     return {
         **values,
         "expires": row.expires,
@@ -195,11 +196,14 @@ def ca_digest(call: Call) -> bytes:
     return hashlib.sha256(call.state.cluster.ca).digest()
 
 
-def _join_instructions(call: Call, token: ParsedToken) -> Values:
-    """Return the token, command, URL and user data for a new host; `digests` must have been called in a thread."""
+def _join_instructions(call: Call, token: ParsedToken, uses: int | None) -> Values:
+    """Return the token, command, URL and user data for a new host; `digests` must have been called in a thread.
+
+    Most clouds show user data to the machine's containers, so only a token whose `uses` end with that join has any.
+    """
     text, url = render_token(token), url_for_hosts(call)
     command = render_join_command(url, text, *digests())
-    user_data = render_user_data(url, text, digests(), call.state.cluster.ca)
+    user_data = render_user_data(url, text, digests(), call.state.cluster.ca) if uses == 1 else None
     return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}", "userData": user_data}
 
 
@@ -231,7 +235,7 @@ def _create_token(call: Call, data: Input) -> Creation:
 
     async def seal(access: Access) -> AnyCommand:
         await call.node.offload(digests)
-        shown.update(_join_instructions(call, token))
+        shown.update(_join_instructions(call, token, data.get("usesLeft")))
         try:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)
         except Unavailable:
@@ -357,9 +361,10 @@ REGISTRATION_TOKEN = Definition(
         "token": define("string", is_private=True, is_filter=False),
         "userData": define(
             "string",
+            NULLABLE,
             is_private=True,
             is_filter=False,
-            description="the cloud-init user data with which a new machine installs Corral and joins",
+            description="the cloud-init user data that installs Corral and joins; null unless `usesLeft` is 1",
         ),
     },
     links=(Relationship("account", "project", account_of),),

@@ -12,7 +12,6 @@ from typing import Any
 
 import click
 
-from node.cli.confirming import count
 from node.cli.errors import CliError
 from node.cli.inputs import read_pairs
 from node.cli.lazy import CliCommand
@@ -85,8 +84,13 @@ def _pick_machine_names(session: ApiSession, name: str | None, driver: str, numb
 
 
 def _print_user_data(session: ApiSession, number: int) -> None:
-    made = session.client.post(session.path("token"), {"expires": int(time.time() + 3600) * 1000, "usesLeft": number})
-    session.note(f"with this user data {count(number, 'host')} can join{session.where}, before {made['expires']}")
+    if number > 1:
+        why = (
+            "containers can read a machine's user data, and a token that is still valid would make them administrators"
+        )
+        raise CliError("user data is for one machine", why, "run this without --count, once for each machine")
+    made = session.client.post(session.path("token"), {"expires": int(time.time() + 3600) * 1000, "usesLeft": 1})
+    session.note(f"with this user data one host can join{session.where}, before {made['expires']}")
     if session.settings.json:
         session.printer.one(made)
     else:
@@ -145,9 +149,7 @@ def create(
         _print_user_data(session, number)
         return
     if user_data or driver is None:
-        raise click.UsageError(
-            "give --driver, or only --user-data and --count; for your own machine: node token create"
-        )
+        raise click.UsageError("give --driver, or only --user-data; for your own machine: node token create")
     body = {
         **_provider_fields(session, driver, pairs),
         "labels": read_pairs(labels, "--label"),

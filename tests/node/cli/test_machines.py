@@ -80,5 +80,6 @@ def test_host_goes_with_its_machine_after_a_question(
 
 
 def test_user_data_is_only_printed(typed: Typed, served: Served) -> None:
-    assert typed("host", "create", "--user-data", "--count", "2").out.startswith("#cloud-config\n")
-    assert [row.uses_left for row in served.replica.state.tokens.values()] == [2]
+    assert typed("host", "create", "--user-data").out.startswith("#cloud-config\n")
+    assert "once for each machine" in typed("host", "create", "--user-data", "--count", "2").err
+    assert [row.uses_left for row in served.replica.state.tokens.values()] == [1]

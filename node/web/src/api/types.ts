@@ -1813,7 +1813,7 @@ export interface RegistrationToken extends Resource {
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
-  readonly userData: string;
+  readonly userData: string | null;
   readonly usesLeft: number | null;
   readonly uuid: string | null;
 }

@@ -37,9 +37,9 @@ const words = speak(
     create: (n: number) => `Create ${count(n, "machine")}`,
     made: (names: string) => `Already asked for: ${names}`,
     other:
-      "Give this text to the provider as the user data of new machines with Ubuntu 24.04, Debian 12 or newer. You open the ports (TCP 8090, UDP 8090 and the overlay's), and you delete the machines.",
+      "Give this text to the provider as the user data of a new machine with Ubuntu 24.04, Debian 12 or newer. You open the ports (TCP 8090, UDP 8090 and the overlay's), and you delete the machines.",
     show: "Generate user data",
-    valid: (until: string, n: number) => `It is valid until ${until}, for ${count(n, "host")}.`,
+    valid: (until: string) => `It is valid until ${until}, for one host. Generate another for each further machine.`,
   },
   {
     costs: (name: string) => `删除之前，机器会在 ${name} 持续产生费用。`,
@@ -62,7 +62,7 @@ const words = speak(
     other:
       "把这段文本作为新机器的用户数据交给云服务商，系统须为 Ubuntu 24.04、Debian 12 或更高版本。端口（TCP 8090、UDP 8090 和覆盖网络的端口）由你开放，机器也由你删除。",
     show: "生成用户数据",
-    valid: (until: string, n: number) => `在 ${until} 之前有效，可用于 ${n} 台主机。`,
+    valid: (until: string) => `在 ${until} 之前有效，仅可用于一台主机。请为每台机器分别生成。`,
   },
 );
 
@@ -204,23 +204,19 @@ function Order({ driver, account, machines }: { driver: string; account: object;
 }
 
 export function UserData() {
-  const [number, setNumber] = useState("1");
   const [token, setToken] = useState<RegistrationToken | null>(null);
   const make = async () =>
-    setToken(
-      await post(listUrl("registrationTokens"), { expires: clusterNow() + 3_600_000, usesLeft: numberOf(number) }),
-    );
+    setToken(await post(listUrl("registrationTokens"), { expires: clusterNow() + 3_600_000, usesLeft: 1 }));
   return (
     <section class="stack">
       <p>{words.other}</p>
-      <TextField label={words.number} hint={words.numberHint} type="number" value={number} onChange={setNumber} />
       <div class="line">
-        <ActionButton kind="main" act={make} why={numberOf(number) ? null : words.numberHint}>
+        <ActionButton kind="main" act={make}>
           {words.show}
         </ActionButton>
       </div>
-      {token && <p class="soft">{words.valid(formatTime(token.expiresTS ?? 0), token.usesLeft ?? 0)}</p>}
-      {token && <Copyable text={token.userData} />}
+      {token && <p class="soft">{words.valid(formatTime(token.expiresTS ?? 0))}</p>}
+      {token?.userData && <Copyable text={token.userData} />}
     </section>
   );
 }
