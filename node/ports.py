@@ -483,6 +483,9 @@ class ImageStore(Protocol):
         A tag matches only an image that did not come from a registry.
         """
 
+    async def clear_tainted_cache(self) -> None:
+        """Clear the build cache if a confined build has used it, before this host may serve another environment."""
+
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Build an image, and return its id. The image has no name until `keep` is called.
 

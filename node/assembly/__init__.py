@@ -201,6 +201,7 @@ class Node:
     def _make_operations(self) -> NodeOperations:
         host = self._host
         removals = [each.remove_all for each in (host.orchestrator, host.mover, host.agent, host.balancers)]
+        removals.append(host.images.store.clear_tainted_cache)
         return NodeOperations(
             self.identity,
             self.consensus,

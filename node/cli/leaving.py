@@ -14,7 +14,7 @@ from node.engine.balancer_folder import drop_balancers
 from node.engine.own_containers import retire
 from node.engine.secret_folder import SecretFolder
 from node.installation.container import IS_IMAGE
-from node.ports import EngineError
+from node.ports import EngineError, StreamingEngine
 from node.store.identity import Identity
 
 
@@ -52,12 +52,17 @@ async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
     `cluster_id` is the id of the Corral cluster that the host was in; empty if unknown.
     """
     from node.capabilities.orchestrators.part import remove_stopped
-    from node.engine.dockerd import DockerEngine
 
     try:
-        await remove_stopped(folders.data, DockerEngine(cluster_id, resolv_dir=folders.data / "resolv"))
+        await remove_stopped(folders.data, _docker_engine(folders, cluster_id))
     except EngineError as error:
         raise CliError("this host is not clean yet", str(error), "see to that, and run this again") from None
+
+
+def _docker_engine(folders: Folders, cluster_id: str) -> StreamingEngine:
+    from node.engine.dockerd import DockerEngine
+
+    return DockerEngine(cluster_id, resolv_dir=folders.data / "resolv")
 
 
 async def _remove_traces(settings: DaemonSettings, identity: Identity) -> None:
@@ -69,6 +74,7 @@ async def _remove_traces(settings: DaemonSettings, identity: Identity) -> None:
             raise CliError("nothing was removed", found.detail, found.try_)
         await remove_orchestrator(folders, identity.cluster_id)
         await leftovers.remove()
+        await _docker_engine(folders, identity.cluster_id).local_images.clear_tainted_cache()
     await terminate_server(folders.dns_socket)
     SecretFolder(folders.secrets).drop(besides=())
     drop_balancers(folders.balancers, besides=())

@@ -22,12 +22,33 @@ from node.runtime.error_groups import first_error
 from node.runtime.processes import open_program
 
 PROBE_TIMEOUT = 30.0
-"""Seconds allowed for `docker build --help`, which shows whether BuildKit is available."""
+"""Seconds allowed for `docker build --help`, which shows whether BuildKit is available, or a trial build."""
 TAIL_BYTES = 16 * 1024
 """How much of the end of the output is retained to explain a failure."""
 _INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _IN_CONTEXT = re.compile(r"(?!.*\.\.)[\w.][\w./@+ -]*")
 _URL = re.compile(r"https?://\w\S*")
+_SOURCE_POLICY = {
+    "rules": [
+        {"action": "DENY", "selector": {"identifier": "^", "match_type": "REGEX"}},  # `*` matches no newline.
+        *(
+            {"action": "ALLOW", "selector": {"identifier": each}}
+            for each in ("docker-image://*", "local://*", "http://buildkit-session/*")
+        ),
+    ]
+}
+"""The BuildKit source policy of a confined build: only images and the client's context. The last matching rule wins.
+
+Docker fetches the URL of an `ADD` in the host's network, where loopback and a cloud's metadata service answer. Unlike a
+filter on the Dockerfile, the policy also covers `ARG`, `ONBUILD` and custom frontends.
+"""
+_POLICY_PROBE = b"FROM scratch\nADD http://127.0.0.1:0/probe /\n"
+_DENIED = b"denied by policy"
+URL_DENIED = "without host privileges a build cannot ADD a URL: download it in a RUN step, for example with curl"
+CANNOT_CONFINE = (
+    "a build without host privileges needs Docker 25 or later with the plugin buildx on the host: have that installed,"
+    " build on your own machine and use `node image push`, or ask an administrator to build"
+)
 
 
 def build_arguments(options: BuildOptions) -> list[str] | None:
@@ -60,17 +81,34 @@ async def find_id_option(url: str) -> str | None:
     return None
 
 
+async def can_confine(url: str) -> bool:
+    """Return whether Docker enforces the source policy. Old clients and engines ignore it, so a trial build decides."""
+    with trio.move_on_after(PROBE_TIMEOUT), suppress(OSError, trio.BrokenResourceError):
+        async with _docker_build(url, ["--progress=plain", "-"], {}, is_confined=True) as (process, _):
+            assert process.stdin is not None
+            async with process.stdin:
+                await process.stdin.send_all(_POLICY_PROBE)
+            return _DENIED in await relay_output(process, None)
+    return False
+
+
 async def run_build(
-    url: str, arguments: list[str], auths: Mapping[str, object], read: ReadBytes, write: WriteBytes
+    url: str,
+    arguments: list[str],
+    auths: Mapping[str, object],
+    read: ReadBytes,
+    write: WriteBytes,
+    *,
+    is_confined: bool,
 ) -> str:
     """Run `docker build` against the Docker daemon at `url`, and return the id of the image.
 
     `arguments` must include the option from `find_id_option`. `auths` has registry logins as in Docker's config.json.
     `read` supplies the build context, and `write` receives the output. Raises EngineError, and whatever `read` and
-    `write` raise.
+    `write` raise. `is_confined` applies the source policy; ask `can_confine` first.
     """
     try:
-        async with _docker_build(url, arguments, auths) as (process, folder):
+        async with _docker_build(url, arguments, auths, is_confined=is_confined) as (process, folder):
             try:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_feed, process, read)
@@ -78,6 +116,8 @@ async def run_build(
                     nursery.cancel_scope.cancel()
             except ExceptionGroup as errors:
                 raise first_error(errors) from None
+            if process.returncode != 0 and is_confined and _DENIED in output:
+                raise EngineError("failed", URL_DENIED)
             if process.returncode != 0:
                 raise EngineError("failed", _reason(output) or f"`docker build` has ended with {process.returncode}")
             if (folder / "metadata").exists():
@@ -89,7 +129,7 @@ async def run_build(
 
 @asynccontextmanager
 async def _docker_build(
-    url: str, arguments: list[str], auths: Mapping[str, object]
+    url: str, arguments: list[str], auths: Mapping[str, object], *, is_confined: bool = False
 ) -> AsyncIterator[tuple[trio.Process, Path]]:
     """Run the program until the block ends; the logins reach no disk."""
     config = {"auths": auths, "cliPluginsExtraDirs": [os.path.expanduser("~/.docker/cli-plugins")]}
@@ -98,6 +138,9 @@ async def _docker_build(
         variables |= {"HOME": folder, "DOCKER_CONFIG": folder, "DOCKER_HOST": url, "DOCKER_BUILDKIT": "1"}
         # An attestation has the time of the build, so each build would have a new id.
         variables |= {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", "BUILDX_GIT_INFO": "0", "DOCKER_CLI_HINTS": "false"}
+        if is_confined:
+            (policy := Path(folder, "policy.json")).write_text(json.dumps(_SOURCE_POLICY))
+            variables["EXPERIMENTAL_BUILDKIT_SOURCE_POLICY"] = str(policy)
         with os.fdopen(os.memfd_create("docker.config"), "w") as file:
             print(json.dumps(config), file=file, flush=True)
             Path(folder, "config.json").symlink_to(f"/proc/self/fd/{file.fileno()}")

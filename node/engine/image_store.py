@@ -17,7 +17,9 @@ from urllib.parse import urlencode
 
 import docker.errors
 import trio
+from msgspec.structs import replace
 
+from node.engine.build_cache import BuildCacheGuard, clear_build_cache
 from node.engine.image_backups import ImageBackups
 from node.engine.image_identity import ImageIdentities, export_image, inspect_image
 from node.engine.raw import get_raw, post_raw
@@ -50,6 +52,7 @@ class DockerImages:
         self._call = call
         self._identities = identities
         self._backups = ImageBackups(backups_dir)
+        self._cache = BuildCacheGuard(backups_dir.with_name("build-cache-tainted"), lambda: call(clear_build_cache))
         self._backups_lock = threading.Lock()
         self._protected: Collection[str] = ()
         """The references of the last call of `back_up`."""
@@ -83,16 +86,25 @@ class DockerImages:
         elif (build := self._identities.find_build(client, name)) and not build.digest:
             yield LocalImage(name=COPY, id=build.id)
 
+    async def clear_tainted_cache(self) -> None:
+        await self._cache.clear_if_tainted()
+
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Build an image and return its id. `read` supplies the build context, and `say` receives the output."""
         from node.engine import buildkit
 
-        if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
-            engine_id = await buildkit.run_build(self._url, [id_option, *words], client_logins(logins), read, say)
-        elif options.needs_buildkit:
-            raise EngineError("failed", NO_BUILDKIT)
-        else:
-            engine_id = await self._build_classic(options, logins, read, say)
+        if options.is_confined and not await buildkit.can_confine(self._url):
+            raise EngineError("failed", buildkit.CANNOT_CONFINE)
+        async with self._cache.admit(say, is_confined=options.is_confined) as may_use_cache:
+            options = options if may_use_cache else replace(options, no_cache=True)
+            if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
+                engine_id = await buildkit.run_build(
+                    self._url, [id_option, *words], client_logins(logins), read, say, is_confined=options.is_confined
+                )
+            elif options.needs_buildkit or options.is_confined:
+                raise EngineError("failed", NO_BUILDKIT)
+            else:
+                engine_id = await self._build_classic(options, logins, read, say)
         return await self._identify(engine_id)
 
     async def _build_classic(

@@ -38,6 +38,9 @@ class MemoryImages:
         """Return the id of the image with this tag or id."""
         return name if name in self._configs else self.tags.get(name)
 
+    async def clear_tainted_cache(self) -> None:
+        """Do nothing, since simulated builds have no cache."""
+
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Fake a build and return the image id.
 

@@ -21,7 +21,9 @@ MAX_NAME = 200
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
 
 
-class BuildOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
+class BuildOptions(
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, rename="camel"
+):
     """How to build an image."""
 
     dockerfile: str = "Dockerfile"
@@ -36,6 +38,11 @@ class BuildOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     pull: bool = False
     needs_buildkit: bool = False
     """Whether to fail rather than use the classic builder."""
+    is_confined: bool = False
+    """Whether the requester lacks host privileges. Only the API sets this, from feature level 5 on.
+
+    Docker then fetches no URLs for the build, and builds that are not confined never use what it leaves in the cache.
+    """
 
 
 class Origin(msgspec.Struct, frozen=True, order=True, array_like=True):

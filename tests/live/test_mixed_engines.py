@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from node.engine.buildkit import CANNOT_CONFINE, URL_DENIED
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import Lab
 from tests.labs import own_lab
@@ -36,14 +37,20 @@ class Site:
         self.build(CLASSIC, tag, page)
         self.sh(CLASSIC, f"docker push {tag}; docker rmi {tag}")
 
-    def only_on(self, host: str, command: str) -> None:
-        """Run a command while only one host takes containers and builds."""
+    def only_on(self, host: str, command: str) -> str:
+        """Run a command while only one host takes containers and builds, and return its output."""
         others = " ".join(each for each in self.cluster.lab.hosts() if each != host)
         self.sh(host, f"for h in {others}; do node host deactivate $h; done")
         try:
-            self.sh(host, command)
+            return self.sh(host, command)
         finally:
             self.sh(host, f"for h in {others}; do node host activate $h; done")
+
+    def as_member(self) -> str:
+        """Return the variables with which a command uses a new key that has no host privileges."""
+        key = json.loads(self.sh("h1", "node apikey create ci-$$ --json"))
+        pair = f"CORRAL_ACCESS_KEY={key['publicValue']} CORRAL_SECRET_KEY={key['secretValue']}"
+        return f"CORRAL_URL=http://127.0.0.1:8080 {pair}"
 
     def create(self, host: str, image: str) -> None:
         self.only_on(host, f"node service create site/web {image} --create-stack --port 81:80 --wait-timeout 40")
@@ -85,11 +92,33 @@ def site(cluster: Cluster, tmp_path: Path) -> Iterator[Site]:
     cluster.node("h1", "image", "prune", "--yes", check=False)
 
 
+def check_confined_builds(site: Site, host: str) -> None:
+    """Check that a member builds on `host`, but neither reads its loopback nor poisons an administrator's build."""
+    member, cached = site.as_member(), "RUN --mount=type=cache,target=/cache"
+    site.cluster.lab.detach(
+        host, [sys.executable, "-m", "http.server", "-b", "127.0.0.1", "-d", str(site.folder), "8099"]
+    )
+
+    def build(who: str, steps: str) -> str:
+        (site.folder / "Dockerfile").write_text(f"FROM busybox:latest\n{steps}\n")
+        return site.only_on(host, f"{who} node compose build 2>&1 && echo BUILT || true")
+
+    fetching = "ARG URL=http://127.0.0.1:8099/compose.yaml\nADD $URL /"
+    assert "BUILT" in build("", fetching)
+    assert URL_DENIED in build(member, fetching)
+    assert "BUILT" in build(member, f"COPY compose.yaml /\n{cached} touch /cache/poison")
+    assert "BUILT" in build(member, f"{cached} test -e /cache/poison")
+    assert "BUILT" in build("", f"{cached} test ! -e /cache/poison")
+    assert "CACHED" in (again := build("", f"{cached} test ! -e /cache/poison"))
+    assert "without the cache" not in again
+
+
 class TestDebian13:
     """A released suite can be fetched reliably, so this story is in tier 3."""
 
-    @pytest.fixture
-    def cluster(self) -> Iterator[Cluster]:
+    @pytest.fixture(scope="class")
+    @classmethod
+    def cluster(cls) -> Iterator[Cluster]:
         with own_lab("stores", 2, engines=("machine", "trixie:containerd")) as lab:
             yield form_cluster(lab)
 
@@ -97,6 +126,11 @@ class TestDebian13:
         site.only_on(CONTAINERD, "echo first >page; node compose up -d")
         site.spread()
         site.assert_serves("first")
+
+    def test_build_without_host_privileges_is_confined_or_refused(self, site: Site) -> None:
+        check_confined_builds(site, CONTAINERD)
+        if site.sh(CLASSIC, "docker version -f '{{.Server.Version}}'").startswith("20."):
+            assert CANNOT_CONFINE in site.only_on(CLASSIC, f"! {site.as_member()} node compose build 2>&1")
 
 
 @pytest.mark.tier(4)
@@ -113,6 +147,10 @@ class TestMixedLab:
                 lab.detach(host, ["docker-registry", "serve", str(config)])
                 lab.detach(host, [sys.executable, str(Path(__file__).with_name("rate_limiter.py")), "5000", "5001"])
             yield form_cluster(lab)
+
+    @pytest.mark.parametrize("builder", [CLASSIC, CONTAINERD])
+    def test_build_without_host_privileges_is_confined(self, site: Site, builder: str) -> None:
+        check_confined_builds(site, builder)
 
     @pytest.mark.parametrize("builder", [CLASSIC, CONTAINERD])
     def test_built_image_runs_on_every_host(self, site: Site, builder: str) -> None:

@@ -161,6 +161,7 @@ def _build(call: Call, row: Host, data: Input) -> SocketAccess:
     options = {key: value for key, value in data.items() if value and key != "name"}
     if field := _privileged_option(options):
         call.require_host_privileges(row.environment_id, f"a build with this {field}", field)
+    options["isConfined"] = call.confinement is not None
     try:
         return _ticket(call, row, data["name"], msgspec.convert(options, BuildOptions))
     except msgspec.ValidationError as error:
@@ -179,8 +180,8 @@ def why_no_build(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | 
         return "only owners and members build and push images"
     if (confinement := confinement_of(caller, state, environment_id)) is None:
         return None
-    if _privileged_option(msgspec.to_builtins(request.build) or {}):
-        return "this build needs privileges on hosts, which you no longer have"
+    if request.build is not None and not request.build.is_confined:
+        return "you have lost privileges on hosts since you asked for this build: ask again"
     return _why_name_reserved(index, confinement, environment_id, request.name)
 
 
