@@ -493,11 +493,17 @@ class ImageStore(Protocol):
         registry.
         """
 
-    async def save(self, image_id: str, write: WriteBytes) -> None:
-        """Write the archive of an image."""
+    async def find_layers(self, name: str) -> tuple[str, ...]:
+        """Return the chain ids of present layers that a new version of the local image `name` may share."""
 
-    async def load(self, read: ReadBytes) -> str:
-        """Load an archive without tags, and return the id of its image."""
+    async def save(self, image_id: str, write: WriteBytes, known_layers: Collection[str] = ()) -> None:
+        """Write the archive of an image, without the `known_layers` that the receiver's `find_layers` has returned."""
+
+    async def load(self, read: ReadBytes, *, is_partial: bool = False) -> str:
+        """Load an archive without tags, and return the id of its image.
+
+        With `is_partial` the archive may leave out layers, and the call fails unless the engine has them.
+        """
 
     async def keep(self, image: LocalImage) -> None:
         """Tag a built or loaded image and record its origin. Fails with `other-platform` if this host cannot run it."""

@@ -88,14 +88,17 @@ class ImageIdentities:
 
         An image that Docker cannot export keeps the engine's id.
         """
-        if engine_id not in self._records.image_ids and self._has_containerd_store(client):
+        if engine_id not in self._records.image_ids:
             try:
-                image_id = _read_config_digest(client, engine_id)
+                self.check_complete(client, engine_id)
             except EngineError as error:
                 log.warning("the image %s cannot be copied to other hosts: %s", engine_id, error)
-            else:
-                self._record(_IdentityRecords(image_ids={engine_id: image_id}))
         return self.cached_id(engine_id)
+
+    def check_complete(self, client: docker.APIClient, engine_id: str) -> None:
+        """Record an image's id, or raise EngineError if it lacks a layer, which only the containerd store allows."""
+        if self._has_containerd_store(client):
+            self._record(_IdentityRecords(image_ids={engine_id: _read_config_digest(client, engine_id)}))
 
     def cached_id(self, engine_id: str) -> str:
         """Return what `identify` has found for an id of the engine, or else that id."""

@@ -8,6 +8,7 @@ present while it has a backup, and is loaded from there when it is needed.
 import base64
 import json
 import re
+import tempfile
 import threading
 from collections.abc import AsyncGenerator, Collection, Iterator, Mapping
 from contextlib import aclosing, closing, suppress
@@ -22,6 +23,7 @@ from msgspec.structs import replace
 from node.engine.build_cache import BuildCacheGuard, clear_build_cache
 from node.engine.image_backups import ImageBackups
 from node.engine.image_identity import ImageIdentities, export_image, inspect_image
+from node.engine.image_layers import PIECE_BYTES, find_chain_ids, find_known_layers, without_lowest_layers
 from node.engine.raw import get_raw, post_raw
 from node.engine.streaming import ClientCall
 from node.model import ImageBuild
@@ -39,7 +41,6 @@ from node.model.local_images import (
 )
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
 
-PIECE_BYTES = 192 * 1024
 _ORIGIN = re.compile(rf"{re.escape(PREFIX)}(.+):built-([0-9]{{1,15}})-on-([0-9]{{1,15}})")
 _LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
 
@@ -52,6 +53,7 @@ class DockerImages:
         self._call = call
         self._identities = identities
         self._backups = ImageBackups(backups_dir)
+        self._spool_dir = backups_dir.parent
         self._cache = BuildCacheGuard(backups_dir.with_name("build-cache-tainted"), lambda: call(clear_build_cache))
         self._backups_lock = threading.Lock()
         self._protected: Collection[str] = ()
@@ -136,19 +138,46 @@ class DockerImages:
             raise EngineError("failed", "the build has ended without an image")
         return image_id
 
-    async def save(self, image_id: str, write: WriteBytes) -> None:
+    async def find_layers(self, name: str) -> tuple[str, ...]:
+        return tuple(await self._call(lambda client: find_known_layers(client, name)))
+
+    async def save(self, image_id: str, write: WriteBytes, known_layers: Collection[str] = ()) -> None:
         engine_id = await self._find_engine_id(image_id)
+        if shared := {*known_layers} & {*await self._call(lambda client: find_chain_ids(client, engine_id))}:
+            await self._export_partial(engine_id, write, len(shared))
+        else:
+            await self._export(engine_id, write)
+
+    async def _export_partial(self, engine_id: str, write: WriteBytes, omitted_layers: int) -> None:
+        """Export through a temporary file, since only the manifest at the archive's end maps layers to files."""
+
+        def append(data: bytes) -> None:
+            self._backups.check_room(len(data))
+            spool.write(data)
+
+        try:
+            async with trio.wrap_file(spool := tempfile.TemporaryFile(dir=self._spool_dir)):
+                await self._export(engine_id, lambda data: trio.to_thread.run_sync(append, data))
+                pieces = without_lowest_layers(spool, omitted_layers)
+                while piece := await trio.to_thread.run_sync(lambda: next(pieces, b"")):
+                    await write(piece)
+        except OSError as error:
+            raise EngineError("failed", f"the archive cannot be stored temporarily: {error}") from None
+
+    async def _export(self, engine_id: str, write: WriteBytes) -> None:
         # Docker answers when it has written the whole archive to its own disk.
         async with get_raw(self._url, f"{await self._version()}/images/{engine_id}/get", {}, patient=True) as answer:
             while data := await answer.receive(PIECE_BYTES):
                 await write(data)
 
-    async def load(self, read: ReadBytes) -> str:
+    async def load(self, read: ReadBytes, *, is_partial: bool = False) -> str:
         """Load the image archive that `read` supplies, and return the image's id."""
         async with aclosing(self._post("/images/load?quiet=1", read, {})) as messages:
             found = [match[1] async for each in messages if (match := _LOADED.match(each.get("stream", "")))]
         if not found:
             raise EngineError("invalid", "the archive has no image")
+        if is_partial:
+            await self._call(lambda client: self._identities.check_complete(client, found[0]))
         return await self._identify(found[0])
 
     async def keep(self, image: LocalImage) -> None:

@@ -12,6 +12,9 @@ import trio
 from node.model.local_images import COPY, NO_BUILDKIT, BuildOptions, HostImages, LocalImage
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
 
+_BASE_LAYER = f"blobs/sha256/{'0' * 64}"
+"""The only layer, which all images share. Its path in an archive also serves as its chain id."""
+
 
 @dataclass(slots=True, eq=False)
 class MemoryImages:
@@ -57,9 +60,15 @@ class MemoryImages:
                 raise EngineError("failed", "The command '/bin/sh -c false' returned a non-zero code: 1")
         return self._add(hashlib.sha256(repr((files, options.args, options.target)).encode()).hexdigest().encode())
 
-    async def save(self, image_id: str, write: WriteBytes) -> None:
+    async def find_layers(self, name: str) -> tuple[str, ...]:
+        await trio.lowlevel.checkpoint()
+        return (_BASE_LAYER,) if self._configs else ()
+
+    async def save(self, image_id: str, write: WriteBytes, known_layers: Collection[str] = ()) -> None:
         name, packed = f"{image_id.removeprefix('sha256:')}.json", io.BytesIO()
         files = {name: self._configs[image_id], "manifest.json": json.dumps([{"Config": name, "Layers": []}]).encode()}
+        if _BASE_LAYER not in known_layers:
+            files[_BASE_LAYER] = bytes(2 * tarfile.RECORDSIZE)
         with tarfile.open(fileobj=packed, mode="w") as archive:
             for path, content in files.items():
                 member = tarfile.TarInfo(path)
@@ -67,7 +76,7 @@ class MemoryImages:
                 archive.addfile(member, io.BytesIO(content))
         await write(packed.getvalue())
 
-    async def load(self, read: ReadBytes) -> str:
+    async def load(self, read: ReadBytes, *, is_partial: bool = False) -> str:
         files = await _unpack(read)
         if "manifest.json" not in files:
             raise EngineError("invalid", "the archive has no image")

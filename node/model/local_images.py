@@ -17,6 +17,8 @@ COPY = "copies/by-id"
 Copies on other hosts do not get the original's tag, which would go stale there when the original is rebuilt.
 """
 NO_BUILDKIT = "the Dockerfile needs BuildKit, for which the host needs the program `docker` with its plugin buildx"
+MAX_KNOWN_LAYERS = 1000
+"""Maximum number of layers that a host lists as present when it asks for an image."""
 MAX_NAME = 200
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
 

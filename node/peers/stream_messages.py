@@ -7,9 +7,12 @@ A `container` field holds the container's id in the replicated state, not Docker
 pushed to a host, and is never fetched from a registry.
 """
 
+from typing import Annotated
+
 import msgspec
 
-from node.model.local_images import BuildOptions
+from node.model.features import Since
+from node.model.local_images import MAX_KNOWN_LAYERS, BuildOptions
 from node.ports import CopyMode, LogLine
 from node.runtime.logs import describe_error
 from protocol.errors import DecodeError
@@ -116,6 +119,13 @@ class SendImage(_Record, frozen=True, tag="send image"):
     reference: str
 
 
+class SendMissingLayers(SendImage, frozen=True, tag="send missing layers"):
+    """Ask for an image's archive without the layers that the requester has. Release 0.4 refuses this request."""
+
+    known_layers: Annotated[tuple[str, ...], msgspec.Meta(max_length=MAX_KNOWN_LAYERS), Since(5)] = ()
+    """The chain ids of the requester's layers."""
+
+
 class FetchImage(_Record, frozen=True, tag="fetch image"):
     """Ask the serving host to download a local image from another host."""
 
@@ -128,7 +138,7 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
     reference: str
 
 
-ImageRequest = AddImage | SendImage | FetchImage | RemoveImage
+ImageRequest = AddImage | SendImage | SendMissingLayers | FetchImage | RemoveImage
 Reach = ReachDocker | ReachPort | ReachOrchestrator
 StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
 

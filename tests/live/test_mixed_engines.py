@@ -71,6 +71,9 @@ class Site:
         for host in self.cluster.lab.hosts():
             self.cluster.lab.start(host)  # Loads the stand-ins again.
 
+    def received_bytes(self, host: str) -> int:
+        return int(self.sh(host, "grep eth0: /proc/net/dev").partition(":")[2].split()[0])
+
     def problems(self) -> str:
         return self.cluster.node("h1", "problems", check=False)
 
@@ -126,6 +129,20 @@ class TestDebian13:
         site.only_on(CONTAINERD, "echo first >page; node compose up -d")
         site.spread()
         site.assert_serves("first")
+
+    def test_new_version_is_copied_without_the_layers_of_the_old_one(self, site: Site) -> None:
+        site.sh("h1", "head -c 5000000 /dev/urandom >large; sed -i '1a COPY large /' Dockerfile")
+        site.only_on(CONTAINERD, "echo first >page; node compose up -d")
+        site.spread()
+        before = site.received_bytes(CLASSIC)
+        site.only_on(CONTAINERD, "echo second >page; node compose build")
+        site.sh(
+            CONTAINERD,
+            "node service upgrade site/web $(docker images --format '{{.Repository}}:{{.Tag}}' "
+            "'corral.internal/site*' | grep -v built- | head -1)",
+        )
+        site.assert_serves("second")
+        assert site.received_bytes(CLASSIC) - before < 1_000_000
 
     def test_build_without_host_privileges_is_confined_or_refused(self, site: Site) -> None:
         check_confined_builds(site, CONTAINERD)

@@ -40,6 +40,7 @@ from node.peers.stream_messages import (
     InputEnd,
     RemoveImage,
     SendImage,
+    SendMissingLayers,
     StreamRequest,
 )
 from node.peers.streams import StreamFailed
@@ -255,16 +256,27 @@ class LocalImages:
             if (await self.store.find(image.id)).images:
                 await self._store_image(image)
                 return
-        await self._exchange(source, SendImage(name_there), partial(self._load_copy, image))
+        await self._download(image, source, name_there)
         await self._store_image(image)
+
+    async def _download(self, image: LocalImage, source: Host, name_there: str) -> None:
+        """Load the layers of an image that this host lacks; if that fails, load the whole archive."""
+        try:
+            if layers := await self.store.find_layers(image.name):
+                request = SendMissingLayers(name_there, layers)
+                await self._exchange(source, request, partial(self._load_copy, image, is_partial=True))
+                return
+        except EngineError as error:
+            log.info("fetching all layers of %s, since a partial copy has failed: %s", image.reference, error)
+        await self._exchange(source, SendImage(name_there), partial(self._load_copy, image))
 
     async def _store_image(self, image: LocalImage) -> None:
         await self.store.keep(image)
         self._stored_at[image.reference] = trio.current_time()
         self._wakeup.set()
 
-    async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:
-        loaded = await self.store.load(_untagged(partial(_receive, stream)))
+    async def _load_copy(self, image: LocalImage, stream: StreamEnd, *, is_partial: bool = False) -> None:
+        loaded = await self.store.load(_untagged(partial(_receive, stream)), is_partial=is_partial)
         if not (await self.store.find(image.id)).images:
             raise EngineError("failed", f"it has arrived with the id {loaded[:19]}, so it is another image")
 
@@ -289,7 +301,8 @@ class LocalImages:
         elif isinstance(request, SendImage):
             name = request.reference
             image_id = name if ImageBuild(id=name).is_valid else (await self._find(name)).id
-            await self.store.save(image_id, lambda data: stream.send(Input(data)))
+            known_layers = request.known_layers if isinstance(request, SendMissingLayers) else ()
+            await self.store.save(image_id, lambda data: stream.send(Input(data)), known_layers)
         else:
             await self._remove(await self._find(request.reference))
         return Ended(0)

@@ -71,6 +71,20 @@ class ImagesContract:
         await store.keep(image)
         await store.remove(image)
 
+    async def test_archive_without_the_known_layers_loads_with_the_same_id(self, engine: StreamingEngine) -> None:
+        store, whole, partial = engine.local_images, Written(), Written()
+        known, image = [LocalImage(name="web", id=await build(store, f"ENV A={uuid4()}")) for _ in range(2)]
+        for each in (known, image):
+            await store.keep(each)
+        await store.save(image.id, whole.write)
+        await store.save(image.id, partial.write, await store.find_layers("web"))
+        assert len(partial) < len(whole) / 2
+        await store.remove(image)
+        assert await store.load(reader(Untagger().feed(bytes(partial))), is_partial=True) == image.id
+        await store.keep(image)
+        for each in (known, image):
+            await store.remove(each)
+
     async def test_failed_build_says_why(self, engine: StreamingEngine) -> None:
         with pytest.raises(EngineError, match="code: 1"):
             await build(engine.local_images, "RUN false")

@@ -20,9 +20,21 @@ from node.capabilities.images.manual_builds import ManualBuildFinder
 from node.engine.memory import MemoryEngine
 from node.host.agent import execute_action
 from node.model.builds import UNRESOLVED, ImageBuild
-from node.model.local_images import COPY, BuildOptions, LocalImage, local_reference
+from node.model.local_images import COPY, MAX_KNOWN_LAYERS, BuildOptions, LocalImage, local_reference
 from node.peers.rpc import PeerCaller
-from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
+from node.peers.stream_ends import StreamEnd
+from node.peers.stream_messages import (
+    AddImage,
+    Ended,
+    ExecOutput,
+    ImageRequest,
+    Input,
+    InputEnd,
+    SendImage,
+    SendMissingLayers,
+    decode_stream_request,
+    encode_stream_message,
+)
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull, Resolution, Resolve
 from node.plan.host.image_archives import MAX_MANIFEST_BYTES, Untagger
@@ -96,6 +108,35 @@ async def test_host_fetches_what_it_lacks_instead_of_pulling_it(hosts: Hosts) ->
     assert engine.local_images.kept == hosts.both.asker.engine.local_images.kept
 
 
+@pytest.mark.tier(2)
+@pytest.mark.parametrize("fails", [False, True])
+async def test_host_asks_for_the_whole_archive_only_if_a_partial_copy_fails(hosts: Hosts, fails: bool) -> None:
+    image, asker, requests = await hosts.build(), hosts.both.asker, []
+
+    async def serve(request: ImageRequest, stream: StreamEnd) -> Ended:
+        requests.append(type(request))
+        if fails and isinstance(request, SendMissingLayers):
+            return Ended(error="unknown request")
+        return await hosts.parts[asker.me].serve(request, stream)
+
+    asker.streams.serve_images = serve
+    await build(hosts.there.store, "an earlier version")
+    await hosts.there.fetch(image)
+    assert await hosts.both.runner.engine.has_image(image)
+    assert requests == ([SendMissingLayers, SendImage] if fails else [SendMissingLayers])
+
+
+def test_request_for_a_whole_archive_is_encoded_as_in_release_0_4() -> None:
+    assert encode_stream_message(SendImage("a")) == b"\x92\xaasend image\xa1a"
+
+
+def test_number_of_known_layers_is_limited() -> None:
+    layers = (f"sha256:{'0' * 64}",) * MAX_KNOWN_LAYERS
+    decode_stream_request(encode_stream_message(SendMissingLayers("a", layers)))
+    with pytest.raises(DecodeError):
+        decode_stream_request(encode_stream_message(SendMissingLayers("a", (*layers, ""))))
+
+
 async def test_local_image_is_never_pulled() -> None:
     engine = MemoryEngine(lambda: 1)
     await pull_image(engine, Pull(key="", why="", image=local_reference("web")), b"")
@@ -156,13 +197,14 @@ async def test_message_names_the_host_that_is_away(hosts: Hosts) -> None:
 
 
 @pytest.mark.tier(2)
-async def test_image_stays_in_its_environment(hosts: Hosts) -> None:
+@pytest.mark.parametrize("kind", [SendImage, SendMissingLayers])
+async def test_image_stays_in_its_environment(hosts: Hosts, kind: type[SendImage]) -> None:
     image = await hosts.build()
     hosts.change_host(THERE, environment_id=6)
     with pytest.raises(EngineError, match="no host of this environment"):
         await hosts.there.fetch(image)
     with pytest.raises(StreamFailed, match="images stay in their environment"):
-        async with hosts.both.runner.streams.open(HERE, SendImage(image)):
+        async with hosts.both.runner.streams.open(HERE, kind(image)):
             pass
 
 
@@ -174,7 +216,10 @@ async def test_other_architecture_is_refused_by_name(hosts: Hosts) -> None:
 
 
 @pytest.mark.tier(2)
-async def test_copy_with_another_id_gets_no_name(hosts: Hosts) -> None:
+@pytest.mark.parametrize("has_layers", [False, True])
+async def test_copy_with_another_id_gets_no_name(hosts: Hosts, has_layers: bool) -> None:
+    if has_layers:
+        await build(hosts.there.store, "an earlier version")
     image, source = await hosts.build(), hosts.both.asker.engine.local_images
     source._configs[source.kept[image].id] = b"forged"
     with pytest.raises(EngineError, match="has arrived with the id"):
