@@ -97,9 +97,14 @@ class ImageBackups:
                 digest.update(piece)
                 file.write(piece)
             file.flush()
-            os.fsync(file.fileno())
-        # Also over an existing blob, which may have been damaged.
-        return partial.replace(self._blobs / f"{digest.hexdigest()}-{size_bytes}").name
+            blob = self._blobs / f"{digest.hexdigest()}-{size_bytes}"
+            # An existing blob may have been damaged. Flushing a sound one again would slow the host's other writes.
+            if _read_digest(blob) == digest.digest():
+                partial.unlink()
+            else:
+                os.fsync(file.fileno())
+                partial.replace(blob)
+        return blob.name
 
     def _is_whole(self, blob: str) -> bool:
         try:
@@ -122,3 +127,9 @@ class ImageBackups:
 
     def _index_path(self, image: LocalImage) -> Path:
         return self._folder / f"{hashlib.sha256(image.reference.encode()).hexdigest()}.json"
+
+
+def _read_digest(path: Path) -> bytes | None:
+    with suppress(OSError), path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
+    return None

@@ -257,7 +257,8 @@ class LocalImages:
                 await self._store_image(image)
                 return
         await self._download(image, source, name_there)
-        await self._store_image(image)
+        # The source backs up its local images, so this backup can wait instead of slowing the start of containers.
+        await self._store_image(image, protect_now=not is_local(name_there))
 
     async def _download(self, image: LocalImage, source: Host, name_there: str) -> None:
         """Load the layers of an image that this host lacks; if that fails, load the whole archive."""
@@ -270,10 +271,11 @@ class LocalImages:
             log.info("fetching all layers of %s, since a partial copy has failed: %s", image.reference, error)
         await self._exchange(source, SendImage(name_there), partial(self._load_copy, image))
 
-    async def _store_image(self, image: LocalImage) -> None:
+    async def _store_image(self, image: LocalImage, *, protect_now: bool = True) -> None:
         await self.store.keep(image)
         self._stored_at[image.reference] = trio.current_time()
-        self._wakeup.set()
+        if protect_now:
+            self._wakeup.set()
 
     async def _load_copy(self, image: LocalImage, stream: StreamEnd, *, is_partial: bool = False) -> None:
         loaded = await self.store.load(_untagged(partial(_receive, stream)), is_partial=is_partial)

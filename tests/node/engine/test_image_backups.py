@@ -67,3 +67,13 @@ def test_damaged_backup_does_not_count_until_its_blob_is_written_again(tmp_path:
 def test_layer_that_would_fill_the_disk_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="too little room"):
         write(tmp_path, FIRST, tar_header("layer", 2**60))
+
+
+@pytest.mark.parametrize("content", [b"shared", b"broken"])
+def test_shared_layer_is_written_again_only_if_it_is_damaged(tmp_path: Path, content: bytes) -> None:
+    write(tmp_path, FIRST, packed(files_of(b"1")))
+    blob = next(path for path in tmp_path.glob("blobs/*") if path.read_bytes() == b"shared")
+    blob.write_bytes(content)
+    inode = blob.stat().st_ino
+    write(tmp_path, SECOND, packed(files_of(b"2")))
+    assert (blob.read_bytes(), blob.stat().st_ino == inode) == (b"shared", content == b"shared")

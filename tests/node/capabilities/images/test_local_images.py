@@ -126,6 +126,17 @@ async def test_host_asks_for_the_whole_archive_only_if_a_partial_copy_fails(host
     assert requests == ([SendMissingLayers, SendImage] if fails else [SendMissingLayers])
 
 
+@pytest.mark.tier(2)
+@pytest.mark.parametrize("is_manual", [False, True])
+async def test_copy_is_backed_up_at_once_only_if_its_source_may_have_no_backup(hosts: Hosts, is_manual: bool) -> None:
+    await hosts.there.fetch((await hosts.build_by_hand()).id if is_manual else await hosts.build())
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lambda: hosts.there._wakeup.wait(at_most=REPLICATION_INTERVAL))
+        await trio.testing.wait_all_tasks_blocked()
+        assert (not nursery.child_tasks) == is_manual
+        nursery.cancel_scope.cancel()
+
+
 def test_request_for_a_whole_archive_is_encoded_as_in_release_0_4() -> None:
     assert encode_stream_message(SendImage("a")) == b"\x92\xaasend image\xa1a"
 
