@@ -7,8 +7,9 @@ If that cannot be told, it holds data.  Such a volume is never removed here.
 import hashlib
 import os
 import posixpath
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -20,7 +21,11 @@ from node.ports import ContainerSpec
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 
 MAX_ENTRIES = 1000
-"""Maximum number of files and folders scanned; a volume with more is assumed to hold data."""
+"""Maximum number of files and folders scanned in a volume without a recorded digest; one with more holds data."""
+MAX_IMAGE_ENTRIES = 100_000
+"""The same limit for a volume that its image has filled, and that has not been found changed yet."""
+_BATCH_FILES = 1000
+"""Number of files that are sorted and hashed in one step. Recorded digests depend on it."""
 MAX_LEFT_BY = 200
 """The longest `CONTAINER:PATH` note on where a retained volume came from, in characters."""
 
@@ -56,10 +61,12 @@ class VolumeContents:
         """
         self._folder = folder
         self._root = root
+        self.large: set[str] = set()
+        """The names of the volumes in which a scan has found more than MAX_ENTRIES files and folders."""
 
     def note_new(self, mount: AnonymousMount) -> None:
         """Record the digest of a new volume, before any container has run with it."""
-        if digest := _digest_of(self._root, mount):
+        if digest := self._digest_of(mount, MAX_IMAGE_ENTRIES):
             self._folder.mkdir(mode=0o755, parents=True, exist_ok=True)
             self._digest_path(mount).write_text(digest)
 
@@ -68,7 +75,7 @@ class VolumeContents:
 
         An empty volume has no data. A recorded digest that no longer matches is deleted.
         """
-        digest = _digest_of(self._root, mount)
+        digest = self._digest_of(mount, MAX_IMAGE_ENTRIES if self._digest_path(mount).exists() else MAX_ENTRIES)
         with suppress(OSError):
             if digest == self._digest_path(mount).read_text():
                 return False
@@ -100,35 +107,46 @@ class VolumeContents:
 
     def forget(self, name: str) -> None:
         """Delete the files about a volume that is removed."""
+        self.large.discard(name)
         for suffix in ("files", "kept") if ANONYMOUS_VOLUME.fullmatch(name) else ():
             (self._folder / f"{name}.{suffix}").unlink(missing_ok=True)
 
     def _digest_path(self, mount: AnonymousMount) -> Path:
         return self._folder / f"{mount.name}.files"
 
+    def _digest_of(self, mount: AnonymousMount, max_entries: int) -> str | None:
+        """Return a digest of a volume's file metadata: "" if it has no files, None if that cannot be determined.
 
-def _digest_of(root: Path, mount: AnonymousMount) -> str | None:
-    """Return a digest of a volume's file metadata: "" if it has no files, None if that cannot be determined.
+        It covers the ctime of each inode, which changes with each write and cannot be set.
+        """
+        if mount.folder is None:
+            return None
+        files = self._scan(mount.name, on_host(mount.folder, self._root), max_entries)
+        digest, has_files = hashlib.sha256(), False
+        try:
+            while batch := sorted(islice(files, _BATCH_FILES)):
+                digest.update(ascii(batch).encode())
+                has_files = True
+        except OSError:
+            return None
+        return digest.hexdigest() if has_files else ""
 
-    It covers the ctime of each inode, which changes with each write and cannot be set.  Links are not followed.
-    """
-    if mount.folder is None:
-        return None
-    folders, files = [str(on_host(mount.folder, root))], list[tuple[str, int, int]]()
-    try:
-        for folder in folders:
-            with os.scandir(folder) as entries:
+    def _scan(self, name: str, top: Path, max_entries: int) -> Iterator[tuple[str, int, int]]:
+        """Yield the path, size and ctime of each file of a volume, without following links. Raises OSError."""
+        folders, count = [str(top)], 0
+        while folders:
+            with os.scandir(folders.pop()) as entries:
                 for entry in entries:
-                    if len(folders) + len(files) > MAX_ENTRIES:
-                        return None
+                    count += 1
+                    if count > max_entries:
+                        raise OSError(f"the volume has more than {max_entries} entries")
+                    if count > MAX_ENTRIES:
+                        self.large.add(name)
                     if entry.is_dir(follow_symlinks=False):
                         folders.append(entry.path)
                     else:
                         found = entry.stat(follow_symlinks=False)
-                        files.append((entry.path, found.st_size, found.st_ctime_ns))
-    except OSError:
-        return None
-    return hashlib.sha256(ascii(sorted(files)).encode()).hexdigest() if files else ""
+                        yield entry.path, found.st_size, found.st_ctime_ns
 
 
 def reused_mounts(

@@ -476,13 +476,20 @@ class DockerEngine:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(pump, ours, on_event)
             nursery.start_soon(pump, {"type": ["image", "network"]}, on_other_event)
-            nursery.start_soon(self._notice_writes, wake)
+            nursery.start_soon(lambda: self._notice_writes(wake, in_large=False))
+            nursery.start_soon(lambda: self._notice_writes(wake, in_large=True))
 
-    async def _notice_writes(self, wake: Callable[[], None]) -> None:
-        """Call `wake` at the first write to an anonymous volume: Docker has no event for that."""
+    async def _notice_writes(self, wake: Callable[[], None], *, in_large: bool) -> None:
+        """Call `wake` at the first write to an anonymous volume: Docker has no event for that.
+
+        Large volumes are polled by a task of their own, so that their long intervals do not apply to the others.
+        """
+
+        def is_written(mount: AnonymousMount) -> bool:
+            return (mount.name in self._contents.large) == in_large and self._contents.has_data(mount)
 
         def find_written(unwritten: Mapping[str, list[AnonymousMount]]) -> list[str]:
-            return [each for each, mounts in unwritten.items() if any(map(self._contents.has_data, mounts))]
+            return [each for each, mounts in unwritten.items() if any(map(is_written, mounts))]
 
         while True:
             began = trio.current_time()

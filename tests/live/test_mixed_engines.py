@@ -144,6 +144,16 @@ class TestDebian13:
         site.assert_serves("second")
         assert site.received_bytes(CLASSIC) - before < 1_000_000
 
+    def test_large_volume_of_a_sidekick_follows_its_image_until_it_is_written(self, site: Site) -> None:
+        steps = "RUN mkdir /code && cd /code && touch $(seq 1100)\nCOPY page /code/\nVOLUME /code\n"
+        (site.folder / "Dockerfile").write_text(DOCKERFILE + steps)
+        web = "{image: 'busybox:latest', command: [pause], volumes_from: [code], labels: {io.rancher.sidekicks: code}}"
+        (site.folder / "compose.yaml").write_text(f"{{name: site, services: {{code: {{build: .}}, web: {web}}}}}")
+        up, run = "node compose up -d --build --confirm-upgrade >&2", "node exec site_web_1"
+        for page in ("first", "second"):
+            assert site.only_on(CONTAINERD, f"echo {page} >page; {up}; {run} cat /code/page").strip() == page
+        site.only_on(CONTAINERD, f"{run} touch /code/row; echo third >page; {up}; {run} cat /code/row")
+
     def test_build_without_host_privileges_is_confined_or_refused(self, site: Site) -> None:
         check_confined_builds(site, CONTAINERD)
         if site.sh(CLASSIC, "docker version -f '{{.Server.Version}}'").startswith("20."):
