@@ -67,6 +67,10 @@ class Variables:
         self.written: list[str] = []
         """The keys of `env` that come from `config.env`; `rewrite` may add others to `env`."""
         self._declared = {name: as_text(value) for name, value in declared.items()}
+        for name in self._declared.keys() & {*_SIZED, "jwt", "uuid"}:
+            # In Dokploy a helper takes precedence over a variable of its name, so such a constant is never the secret.
+            if "${" not in self._declared[name]:
+                self._declared[name] = f"${{{name}}}"
         self._filled: dict[str, str] = {}
         self._expanding: list[str] = []
         self._shared_domain = ""
@@ -142,6 +146,8 @@ class Variables:
 
     def _token(self, name: str, argument: str) -> str:
         secret, payload, *_ = *argument.split(":"), ""
+        if secret in self._expanding:  # A token cannot be its own secret, so it is signed with a random key.
+            secret = ""
         key = _MARK.fullmatch(self._variable(secret)) if secret in self._declared else None
         if secret and key is None:
             raise TemplateError(f"template.toml: the secret of the token {name[:60]} must be a plain variable")

@@ -261,3 +261,14 @@ def test_a_file_counts_each_time_that_it_is_read() -> None:
     toml = f'[[config.mounts]]\nfilePath = "env"\ncontent = "{"#" * 99_000}"'
     with pytest.raises(TemplateError, match="expand"):
         convert(toml, env_file=["../files/env"] * 30)
+
+
+def test_a_constant_with_the_name_of_a_helper_is_generated() -> None:
+    version = convert('variables.password = "changethis"\nconfig.env.A = "${password}"', env_file=".env")
+    assert asked(version) == {"password": ("password", "password:16")}
+
+
+def test_a_token_that_names_itself_as_its_secret_is_random() -> None:
+    version = convert('variables.s = "${jwt:s}"\nconfig.env.A = "${s}"', env_file=".env")
+    assert asked(version) == {"s": ("password", 'jwt::{"iss": "dokploy"}')}
+    assert web_of(version).environment["A"].count(".") == 2
