@@ -32,6 +32,12 @@ MAX_MOUNTS = 200
 _LOGO = re.compile(r"[^/]+\.(?:svg|png|jpe?g|webp|gif)", re.IGNORECASE)
 _DEEP_KEY = re.compile(r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}""")
 """The memory that tomllib takes for a dotted key grows with the square of its parts."""
+_STRING_OR_COMMENT = re.compile(
+    r'(?s)"{3}(?:[^"\\]|\\.|"(?!""))*+"{0,5}|"(?:[^"\\\n]|\\.)*+"?'
+    r"|'{3}(?:[^']|'(?!''))*+'{0,5}|'[^'\n]*+'?|#[^\n]*+"
+)
+_BACKSLASH = re.compile(r'(\\(?:[btnfr"\\]|u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8}|[ \t]*+\r?\n))|\\')
+"""Matches a valid TOML escape sequence as group 1, or else a single backslash."""
 _NETWORK = "dokploy-network"
 _DATABASE_PORTS = frozenset(map(str, (1433, 2379, 3306, 5432, 5984, 6379, 7687, 8123, 9042, 9200, 11211, 26257, 27017)))
 _JOB_NAME = re.compile(r"(?:^|[-_])(?:init|setup|bootstrap|seed|migrat[a-z]*|create[a-z]*|configurator)(?:$|[-_])")
@@ -131,11 +137,17 @@ def _read_toml(content: bytes) -> Json:
         raise TemplateError(f"{TOML_FILE}: expected at most 32 words that are joined by dots")
     with suppress(tomllib.TOMLDecodeError):
         return tomllib.loads(text)
+    text = _STRING_OR_COMMENT.sub(_keep_unknown_escapes, text)
     try:
         # Dokploy's parser lets `[[config.mounts]]` follow `mounts = []`.
         return tomllib.loads(re.sub(r"(?m)^[ \t]*+(?:mounts|domains|env) *= *(?:\[ *\]|\{ *\})", "", text))
     except tomllib.TOMLDecodeError as error:
         raise TemplateError(f"{TOML_FILE}: {error}") from None
+
+
+def _keep_unknown_escapes(token: re.Match[str]) -> str:
+    """Escape the backslashes of a TOML basic string that begin no escape sequence; Dokploy's parser keeps them."""
+    return _BACKSLASH.sub(lambda each: each[1] or r"\\", token[0]) if token[0].startswith('"') else token[0]
 
 
 class _Conversion:

@@ -272,3 +272,16 @@ def test_a_token_that_names_itself_as_its_secret_is_random() -> None:
     version = convert('variables.s = "${jwt:s}"\nconfig.env.A = "${s}"', env_file=".env")
     assert asked(version) == {"s": ("password", 'jwt::{"iss": "dokploy"}')}
     assert web_of(version).environment["A"].count(".") == 2
+
+
+@pytest.mark.parametrize(("quote", "rest"), [('"' * 3, b"\\$b\t"), ('"', b"\\$b\t"), ("'" * 3, rb"\\$b\t")])
+def test_an_unknown_escape_keeps_its_backslash(quote: str, rest: bytes) -> None:
+    lines = [
+        '# """',
+        r'variables.a = "\."',
+        "[[config.mounts]]",
+        "filePath = 'a'",
+        rf"content = {quote}\$a \\$b\t{quote}",
+    ]
+    version = convert("\n".join(lines), volumes=["../files/a:/a:ro"])
+    assert list(planned(version).secrets.values()) == [rb"\$a " + rest]
