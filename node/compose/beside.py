@@ -27,7 +27,7 @@ SECRET_NAME = re.compile(r"([a-z0-9-]+)\.(?:copy|seed)\.[\w.-]*\.[0-9a-f]{8}")
 """Matches the names of the secrets for copies and seeds; group 1 is the stack."""
 _STATIC = re.compile(r"/(?:etc|usr/share|usr/local/(?:etc|share|apache2))/|/docker-entrypoint")
 """Container paths that are usually only read, by the Filesystem Hierarchy Standard and in official images."""
-_FILE_NAME = re.compile(
+FILE_NAME = re.compile(
     r"(?:\.(?:conf|cnf|cfg|ini|ya?ml|json|toml|xml|env|properties|sh|sql|db|sqlite3?|pem|crt|key|txt|py|php|html|log)"
     r"|/(?:Caddy|Core)file)\Z"
 )
@@ -136,7 +136,7 @@ def _find_mounts(project: Project, read_path: Callable[[str], LocalPath]) -> dic
                     found[path] = RelativeMount(path, shown, project.relative_mounts[path], read_path(path))
                 each = found[path]
                 each.is_written |= "ro" not in options
-                each.looks_like_file |= any(map(_FILE_NAME.search, (path, target)))
+                each.looks_like_file |= any(map(FILE_NAME.search, (path, target)))
                 each.needs_path |= _is_written(each, target, options) or _is_inherited_or_nested(config, launch, target)
     return dict(sorted(found.items()))
 

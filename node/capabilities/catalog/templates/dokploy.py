@@ -17,6 +17,7 @@ import msgspec
 
 from node.capabilities.catalog.templates.dokploy_variables import Variables, as_text, names_in
 from node.capabilities.catalog.templates.template import Files, Template, TemplateError, Version
+from node.compose.beside import FILE_NAME
 from node.compose.document import ComposeError, ParseContext, SourceFile, Value, decode
 from node.compose.project import DOCKER_FILE, ComposeFiles
 from node.compose.syntax import parse_yaml, render_yaml
@@ -185,10 +186,9 @@ class _Conversion:
         if len(mounts) > MAX_MOUNTS:
             raise TemplateError(f"{TOML_FILE}: expected at most {MAX_MOUNTS} mounts")
         for each in mounts:
-            # Authors write an empty file where they want a folder, or a file for the application to fill.
-            if each.get("filePath") and each.get("content"):
+            if each.get("filePath"):
                 path = self._variables.with_defaults(self._variables.fill(as_text(each["filePath"]), "path"))
-                content = self._variables.fill(as_text(each["content"]), posixpath.basename(path))
+                content = self._variables.fill(as_text(each.get("content", "")), posixpath.basename(path))
                 yield posixpath.normpath(f"/{path}").lstrip("/"), content
 
     def _warn(self, message: str) -> None:
@@ -312,16 +312,30 @@ class _Conversion:
             yield entry
             return
         inside = [each for each in self._files if f"{each}/".startswith(f"{path}/".lstrip("/"))]
+        is_read_only = "ro" in flags.split(",")
+        inside = [each for each in inside if self._files[each] or self._mounts_empty_file(each, path, target)]
         for each in inside:
             content = self._variables.for_compose(self._files[each])
             config = {"source": self._declare("configs", each, {"content": content})}
             config["target"] = posixpath.normpath(f"{target}/{posixpath.relpath(f'/{each}', f'/{path}')}")
             config |= {"mode": "0555"} if self._files[each].startswith("#!") else {}
             service.setdefault("configs", []).append(config)
-        if path not in self._files:
+        if path not in inside:
             # As a folder of the host does, a volume under the template's files hides those of the image.
-            flags = "nocopy" if inside else "ro" if "ro" in flags.split(",") else ""
+            flags = "nocopy" if inside else "ro" if is_read_only else ""
             yield f"{self._declare('volumes', path, {})}:{target}:{flags}".removesuffix(":")
+
+    def _mounts_empty_file(self, path: str, source: str, target: str) -> bool:
+        """Whether the template's empty file `path` becomes a config when `source` is mounted at `target`."""
+        if path != source:
+            # A config would hide what the application has written to that path of the folder's volume.
+            self._warn(f"the empty file {path} is not created in {target}")
+        elif any(FILE_NAME.search(f"/{each}") for each in (path, target)):
+            return True
+        else:
+            # Authors also write an empty file where they want a folder.
+            self._warn(f"the empty file {path} is mounted as a folder, since {target} does not look like a file name")
+        return False
 
     def _declare(self, section: str, path: str, entry: Json) -> str:
         """Declare a volume or config for a path, and return its key.

@@ -285,3 +285,17 @@ def test_an_unknown_escape_keeps_its_backslash(quote: str, rest: bytes) -> None:
     ]
     version = convert("\n".join(lines), volumes=["../files/a:/a:ro"])
     assert list(planned(version).secrets.values()) == [rb"\$a " + rest]
+
+
+@pytest.mark.parametrize(("path", "target"), [("app.conf", "/etc/app"), ("app", "/app/.env")])
+def test_an_empty_file_stays_a_file(path: str, target: str) -> None:
+    version = convert(f'config.mounts = [{{filePath = "{path}", content = ""}}]', volumes=[f"../files/{path}:{target}"])
+    assert ([each.target for each in web_of(version).secrets], web_of(version).data_volumes) == ([target], ())
+    assert list(planned(version).secrets.values()) == [b""]
+
+
+@pytest.mark.parametrize(("path", "warning"), [("data", "mounted as a folder"), ("data/app.json", "is not created")])
+def test_an_empty_file_hides_no_data_of_a_folder(path: str, warning: str) -> None:
+    version = convert(f'config.mounts = [{{filePath = "{path}", content = ""}}]', volumes=["../files/data:/data"])
+    assert (web_of(version).secrets, web_of(version).data_volumes) == ((), ("app_files-data:/data",))
+    assert warning in version.warnings[0]
