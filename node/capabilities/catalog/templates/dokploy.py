@@ -190,6 +190,8 @@ class _Conversion:
                 path = self._variables.with_defaults(self._variables.fill(as_text(each["filePath"]), "path"))
                 content = self._variables.fill(as_text(each.get("content", "")), posixpath.basename(path))
                 yield posixpath.normpath(f"/{path}").lstrip("/"), content
+            elif any(each.values()):
+                self._warn("an entry of config.mounts is left out: it has no filePath")
 
     def _warn(self, message: str) -> None:
         self.warnings[message[:300]] = None
@@ -202,7 +204,7 @@ class _Conversion:
             top[section] = top.get(section) or {}
         top["networks"].pop(_NETWORK, None)
         for section in ("volumes", "networks"):
-            top[section] = {key: _without_name(each or {}) for key, each in top[section].items()}
+            top[section] = {key: self._without_name(key, each or {}) for key, each in top[section].items()}
         for each in (*top["configs"].values(), *top["secrets"].values()):
             if (path := self._dokploy_path(each.get("file", ""))) in self._files:
                 each["content"] = self._variables.for_compose(self._files[path])
@@ -218,6 +220,12 @@ class _Conversion:
         for name in sorted(self._domains.keys() - top["services"].keys()):
             self._warn(f"the template has a domain for {name}, but no such service")
         return _OWN_URL.sub(self._to_https, render_yaml({key: each for key, each in top.items() if each}))
+
+    def _without_name(self, name: str, settings: Json) -> Json:
+        """Return a volume or network without its own name, by which all stacks from the template would share it."""
+        if settings.get("external"):
+            self._warn(f"the volume or network {name} is not external: the stack gets its own")
+        return {key: each for key, each in settings.items() if key not in ("name", "external")}
 
     def _to_https(self, url: re.Match[str]) -> str:
         """Rewrite a domain's URL to HTTPS: the balancer redirects there, and browsers block mixed content."""
@@ -285,8 +293,10 @@ class _Conversion:
             self._warn(f"{service} does not publish port {public}: the balancer for domains has it")
         elif public and private in _DATABASE_PORTS:
             self._warn(f"{service} does not publish port {public}: a database is only for other services")
-        else:
-            return public not in ("", "0")
+        elif public not in ("", "0"):
+            return True
+        elif not any(f":{private}/" in f"{each}/" for each in self._domains.get(service, ())):
+            self._warn(f"{service} does not publish port {private}: it would be open to the world on a random port")
         return False
 
     def _dokploy_path(self, source: str) -> str | None:
@@ -314,6 +324,8 @@ class _Conversion:
         inside = [each for each in self._files if f"{each}/".startswith(f"{path}/".lstrip("/"))]
         is_read_only = "ro" in flags.split(",")
         inside = [each for each in inside if self._files[each] or self._mounts_empty_file(each, path, target)]
+        if inside and not is_read_only:
+            self._warn(f"the application cannot change the template's files at {target}: they are mounted read-only")
         for each in inside:
             content = self._variables.for_compose(self._files[each])
             config = {"source": self._declare("configs", each, {"content": content})}
@@ -359,6 +371,7 @@ class _Conversion:
         for name in names_in(str([unsealed, self._top["volumes"]])) & asked.keys():
             if asked[name]["type"] == "password":
                 asked[name]["type"] = "string"
+                self._warn(f"{name} is stored as plain text, since the template uses it where no secret can be")
         found = [each for name, each in asked.items() if name in used]
         for each in found:
             if each["type"] == "password" and "default" in each:
@@ -371,8 +384,3 @@ def _pairs(entry: Mapping[str, Any] | list[Any] | None) -> Json:
     if not isinstance(entry, list):
         return dict(entry or {})
     return {name: value if equals else None for name, equals, value in (str(each).partition("=") for each in entry)}
-
-
-def _without_name(settings: dict[str, Any]) -> dict[str, Any]:
-    """Return a volume or network without a name of its own, by which all stacks from the template would share it."""
-    return {key: each for key, each in settings.items() if key not in ("name", "external")}

@@ -188,7 +188,9 @@ def test_only_ports_that_are_meant_for_the_world_stay() -> None:
     ports = [3000, "53/udp", "80:8000", "${PORT}:5432", {"target": 9000}, "2222:22", {"target": 25, "published": 25}]
     version = convert("config.env.PORT = 15432", ports=ports)
     assert web_of(version).ports == ("2222:22/tcp", "25:25/tcp")
-    assert [each.split(":")[0] for each in version.warnings] == [f"web does not publish port {n}" for n in (80, 15432)]
+    assert [each.split(":")[0] for each in version.warnings] == [
+        f"web does not publish port {n}" for n in (3000, 53, 80, 15432, 9000)
+    ]
 
 
 def test_files_become_configs_and_folders_volumes() -> None:
@@ -299,3 +301,17 @@ def test_an_empty_file_hides_no_data_of_a_folder(path: str, warning: str) -> Non
     version = convert(f'config.mounts = [{{filePath = "{path}", content = ""}}]', volumes=["../files/data:/data"])
     assert (web_of(version).secrets, web_of(version).data_volumes) == ((), ("app_files-data:/data",))
     assert warning in version.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("toml", "settings", "warning"),
+    [
+        ('config.mounts = [{name = "a", mountPath = "/a"}]', {}, "has no filePath"),
+        ('config.mounts = [{filePath = "a", content = "a"}]', {"volumes": ["../files/a:/a"]}, "read-only"),
+        ("", {"top": {"volumes": {"a": {"external": True}}}}, "not external"),
+        ('config.env.A = "${password}"', {"hostname": "${A}"}, "plain text"),
+        (DOMAIN, {"ports": [8000, 800]}, "port 800:"),
+    ],
+)
+def test_what_is_dropped_or_weakened_gets_a_warning(toml: str, settings: dict[str, Any], warning: str) -> None:
+    assert [warning in each for each in convert(toml, **settings).warnings] == [True]
