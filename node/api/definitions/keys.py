@@ -35,10 +35,12 @@ from node.http.server.errors import ApiError
 from node.installation.wheels import digests
 from node.membership.join_script.script import render_join_command
 from node.membership.join_script.user_data import render_user_data
-from node.model import ApiKey, Issuer, JoinToken, MemberRole, host_of_node
+from node.model import Account, ApiKey, Environment, Issuer, JoinToken, MemberRole, host_of_node
+from node.model.accounts import ADMIN_ACCOUNT_ID
 from node.model.secret_purposes import token_purpose
 from node.plan.tokens import TokenCreator, new_token_uuid, why_invalid
 from node.ports import Unavailable
+from node.state.tables.members import find_account
 from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_token, token_secret_hash
 
 KEY_TIMEOUT = 1.0
@@ -66,6 +68,12 @@ def _key_values(call: Call, row: ApiKey) -> Values:
         "stackId": format_id("environment", row.stack_id),
         "whyRefused": why,
     }
+
+
+def _key_owner(call: Call, row: ApiKey) -> Account | Environment | None:
+    if row.environment_id is not None:
+        return call.state.environments.get(row.environment_id)
+    return find_account(call.state, row.account_id or ADMIN_ACCOUNT_ID)
 
 
 def _why_refused(call: Call, row: ApiKey) -> str:
@@ -312,7 +320,7 @@ API_KEY = Definition(
         "publicValue": define("string", NULLABLE, max_length=4096),
         "secretValue": define("password", NULLABLE, max_length=4096, is_once=True),
     },
-    links=(Relationship("account", "project", account_of),),
+    links=(Relationship("account", "account", _key_owner),),
     actions=(
         Action("update", _ACTIVE | _INACTIVE, output="credential", command=_update_key),
         Action(

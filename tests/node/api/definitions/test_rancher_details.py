@@ -77,3 +77,12 @@ async def test_preference_is_not_transitioning() -> None:
     _, client = opened()
     made = await client.make("/v1/userpreferences", {"name": "theme", "value": "dark"})
     assert (made["transitioning"], made["transitioningMessage"]) == ("no", None)
+
+
+async def test_every_api_key_links_to_its_account() -> None:
+    _, client = opened()
+    user = await client.make("/v1/accounts", {"name": "ann"})
+    for owner, kind in ((user["id"], "account"), ("1a5", "project"), (None, "account")):
+        key = await client.make("/v1/apikeys", {"accountId": owner})
+        found = (await client.get(key["links"]["account"])).body
+        assert (found["id"], found["type"]) == (key["accountId"], kind)
