@@ -40,13 +40,14 @@ from node.http.server.errors import ApiError
 from node.model import Container, Host, Service
 from node.plan.conditions import container_state
 from node.plan.engine_health import describe_engine, is_engine_responsive
-from node.plan.host.spec import render_labels
+from node.plan.host.spec import hostname_of, render_labels
 from node.state.builds import build_in_use
 from node.state.protection import privileges_of
 from node.state.resources.volume_claims import why_held
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import is_past_drain_deadline, with_effective_desired
 from node.state.tables.health import container_health
+from node.state.units import resolve_sidekick_name
 
 
 def _values(call: Call, row: Container) -> Values:
@@ -68,6 +69,7 @@ def _values(call: Call, row: Container) -> Values:
         "completions": row.completions,
         "condition": condition,
         "createIndex": row.create_index or None,
+        "dataVolumesFrom": _volume_providers(call, row),
         "environmentId": format_id("environment", row.stack_id),
         "deploymentUnitUuid": row.deployment_unit or None,
         "exitCause": None if host_message else exit_cause(row),
@@ -78,6 +80,7 @@ def _values(call: Call, row: Container) -> Values:
         "firstRunning": row.first_started or row.seen.started,
         "healthState": None if condition == "unknown" else container_health(row),
         "hostId": format_id("host", row.host_id),
+        "hostname": hostname_of(row),
         "hostPrivileges": [f"{field} {text}" for field, text in privileges_of(row, call.state.feature_level)],
         "imageDigest": build.text if (build := build_in_use(row)) else None,
         "movesToHostId": format_id("host", row.moves_to),
@@ -91,6 +94,14 @@ def _values(call: Call, row: Container) -> Values:
         "startedAt": row.seen.started,
         "version": version_of(row.service_id, row.version_stamp),
     }
+
+
+def _volume_providers(call: Call, row: Container) -> list[str | None] | None:
+    """Return the ids of the containers whose volumes a container shares, or None if it shares none."""
+    if not (names := row.launch.data_volumes_from_launch_configs):
+        return None
+    unit = {each.sidekick: each.id for each in call.index.containers_of_unit.get(row.deployment_unit, ())}
+    return [format_id("container", unit[key]) for name in names if (key := resolve_sidekick_name(name, unit)) in unit]
 
 
 def _ports_shown(row: Container) -> list[str]:

@@ -135,6 +135,7 @@ def _values(call: Call, row: ExposeMap) -> Values:
     return {
         **common_values(row, kind="serviceExposeMap", owner=row.environment_id, state=state),
         "description": None,
+        "dnsPrefix": (row.sidekick or None) if isinstance(row, Container) else None,
         "hostname": (target or None) if is_name else None,
         "instanceId": container and format_id("instance", container.id),
         "ipAddress": None if is_name else target or None,
@@ -159,6 +160,7 @@ SERVICE_EXPOSE_MAP = Definition(
     plural="serviceExposeMaps",
     fields={
         **common_fields(MAP_STATES),
+        "dnsPrefix": define("string", NULLABLE, description="the name of the sidekick; null for other containers"),
         "hostname": define(
             "string", NULLABLE, max_length=255, description="the host name that an external service points to"
         ),

@@ -31,7 +31,7 @@ class _TableIndex:
         # Rows are mostly in the order of their ids already, and looking each one up takes much longer.
         return list(self.rows.values()) if numbers == list(self.rows) else [self.rows[each] for each in numbers]
 
-    def grouped(self, field: str) -> Mapping[int, Sequence[Any]]:
+    def grouped(self, field: str) -> Mapping[Any, Sequence[Any]]:
         """Return the rows by the id in one of their fields, each group ordered by id."""
         if field not in self._groups:
             groups = defaultdict[Any, list[Any]](list)
@@ -111,6 +111,10 @@ class Index:
     @property
     def containers_of_service(self) -> Mapping[int, Sequence[Container]]:
         return self._tables["containers"].grouped("service_id")
+
+    @property
+    def containers_of_unit(self) -> Mapping[str, Sequence[Container]]:
+        return self._tables["containers"].grouped("deployment_unit")
 
     @property
     def containers_of_host(self) -> Mapping[int, Sequence[Container]]:

@@ -19,7 +19,7 @@ import msgspec
 
 from node.model import Container, Host, Service, Stack, State
 from node.plan.host.names import address_of
-from node.plan.host.spec import render_labels
+from node.plan.host.spec import hostname_of, render_labels
 from node.state.tables.health import container_health
 
 VERSIONS = ("2015-07-25", "2015-12-19", "2016-07-29", "latest")
@@ -197,7 +197,7 @@ class MetadataTree:
             "external_id": row.seen.external_id,
             "health_state": container_health(row),
             "host_uuid": host and host.uuid,
-            "hostname": row.launch.hostname,
+            "hostname": hostname_of(row),
             "ips": [address] if address else [],
             "labels": _without_hash({**row.launch.labels, **render_labels(row, state)}),
             "name": row.name,

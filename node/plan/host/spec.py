@@ -68,9 +68,7 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     """Return the launch config with the fields that the cluster decides."""
     launch = container.launch
     changed: dict[str, Any] = {"labels": {**launch.labels, **render_labels(container, state)}}
-    has_own_name = launch.network_mode != "container" and launch.uts != "host"
-    if launch.labels.get(HOSTNAME_OVERRIDE) == "container_name" and container.name and has_own_name:
-        changed["hostname"] = shorten_hostname(container.name)
+    changed["hostname"] = hostname_of(container)
     if uses_cluster_dns(launch):
         # Its resolv.conf names the cluster's DNS server and contains the search suffixes.
         changed |= {"dns": (), "dns_search": (), "dns_opt": ()}
@@ -86,6 +84,15 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     if runs_haproxy(container, state):
         changed |= _HAPROXY
     return msgspec.structs.replace(launch, **changed)
+
+
+def hostname_of(container: Container) -> str | None:
+    """Return the hostname that a container is created with, or None if Docker chooses it."""
+    launch = container.launch
+    has_own_name = launch.network_mode != "container" and launch.uts != "host"
+    if launch.labels.get(HOSTNAME_OVERRIDE) == "container_name" and container.name and has_own_name:
+        return shorten_hostname(container.name)
+    return launch.hostname
 
 
 def shorten_hostname(name: str) -> str:

@@ -4,7 +4,13 @@ import type { Container } from "./types.ts";
 /** What Corral writes into a container's labels; users' own, also those that place it, are copied. */
 const OURS = /^io\.(corral\.|rancher\.(container|stack|stack_service|project|project_service|service)[.$])/;
 /** Not the settings of the container, but what it is and where. */
-const OWN: ReadonlySet<string> = new Set(["count", "requestedHostId", "networkContainerId", "instanceLinks"]);
+const OWN: ReadonlySet<string> = new Set([
+  "count",
+  "requestedHostId",
+  "networkContainerId",
+  "dataVolumesFrom",
+  "instanceLinks",
+]);
 
 type Field = { readonly create?: boolean };
 
@@ -19,6 +25,7 @@ export function copyOf(container: Container, fields: Readonly<Record<string, unk
     if (isSettable && value !== null) copy[name] = value;
   }
   copy["labels"] = Object.fromEntries(Object.entries(container.labels ?? {}).filter(([name]) => !OURS.test(name)));
+  if (container.labels?.["io.rancher.container.hostname_override"]) delete copy["hostname"];
   // Both can't have the same ports of one host: Docker chooses others.
   if (container.ports) copy["ports"] = container.ports.map(withoutHostPort);
   return copy;

@@ -2128,6 +2128,7 @@ export interface ServiceExposeMap extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly dnsPrefix: string | null;
   readonly hostname: string | null;
   readonly instanceId: string | null;
   readonly ipAddress: string | null;

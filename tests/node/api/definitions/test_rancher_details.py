@@ -86,3 +86,15 @@ async def test_every_api_key_links_to_its_account() -> None:
         key = await client.make("/v1/apikeys", {"accountId": owner})
         found = (await client.get(key["links"]["account"])).body
         assert (found["id"], found["type"]) == (key["accountId"], kind)
+
+
+async def test_containers_show_their_sidekick_name_volume_providers_and_hostname() -> None:
+    client = Client(SettlingReplica(), is_local=True)
+    labels = {"io.rancher.container.hostname_override": "container_name"}
+    sidekicks = [{"name": "side", "dataVolumesFromLaunchConfigs": ["web"], "labels": labels, **LAUNCH}]
+    await make_service(client, await make_stack(client), scale=2, startOnCreate=True, secondaryLaunchConfigs=sidekicks)
+    assert [each["dnsPrefix"] for each in (await client.get(f"{WEB}/serviceexposemaps")).data] == [None, "side"] * 2
+    rows = (await client.get(f"{WEB}/instances")).data
+    for primary, side in (rows[:2], rows[2:]):
+        assert (primary["dataVolumesFrom"], side["dataVolumesFrom"]) == (None, [primary["id"]])
+        assert (primary["hostname"], side["hostname"]) == (None, side["name"])
