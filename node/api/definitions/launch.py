@@ -96,6 +96,11 @@ _RANCHER_FIELDS: dict[str, Field] = {
     "stdinOpen": define("boolean", CREATE, default=False),
     "tty": define("boolean", CREATE, default=False),
     "user": define("string", CREATE | NULLABLE, min_length=1, max_length=255),
+    "validHostIds": define(
+        "array[reference[host]]",
+        CREATE | NULLABLE,
+        later="name one host in requestedHostId, or several with the label io.rancher.scheduler.affinity:host_label",
+    ),
     "version": define("string", default="0", max_length=255),
     "volumeDriver": define("string", CREATE | NULLABLE, max_length=255),
     "workingDir": define("string", CREATE | NULLABLE, min_length=1, max_length=4096),

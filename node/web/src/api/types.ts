@@ -601,6 +601,7 @@ export interface Container extends Resource {
   readonly usernsMode: "host" | null;
   readonly uts: "host" | null;
   readonly uuid: string | null;
+  readonly validHostIds: readonly string[] | null;
   readonly version: string;
   readonly volumeDriver: string | null;
   readonly volumeOptions: Readonly<Record<string, VolumeOptions>> | null;
@@ -1290,6 +1291,7 @@ export interface LaunchConfig extends Resource {
   readonly userdata: string | null;
   readonly usernsMode: "host" | null;
   readonly uts: "host" | null;
+  readonly validHostIds: readonly string[] | null;
   readonly vcpu: number | null;
   readonly version: string;
   readonly volumeDriver: string | null;
@@ -1993,6 +1995,7 @@ export interface SecondaryLaunchConfig extends Resource {
   readonly userdata: string | null;
   readonly usernsMode: "host" | null;
   readonly uts: "host" | null;
+  readonly validHostIds: readonly string[] | null;
   readonly vcpu: number | null;
   readonly version: string;
   readonly volumeDriver: string | null;
@@ -2421,6 +2424,7 @@ export interface VirtualMachine extends Resource {
   readonly usernsMode: "host" | null;
   readonly uts: "host" | null;
   readonly uuid: string | null;
+  readonly validHostIds: readonly string[] | null;
   readonly vcpu: number | null;
   readonly version: string;
   readonly volumeDriver: string | null;

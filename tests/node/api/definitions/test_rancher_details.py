@@ -98,3 +98,12 @@ async def test_containers_show_their_sidekick_name_volume_providers_and_hostname
     for primary, side in (rows[:2], rows[2:]):
         assert (primary["dataVolumesFrom"], side["dataVolumesFrom"]) == (None, [primary["id"]])
         assert (primary["hostname"], side["hostname"]) == (None, side["name"])
+
+
+async def test_valid_host_ids_are_refused_instead_of_ignored() -> None:
+    replica, client = opened()
+    launch = {**LAUNCH, "validHostIds": [f"1h{admit(replica)}"]}
+    service = {"name": "web", "environmentId": (await make_stack(client))["id"], "launchConfig": launch}
+    for path, body in (("containers", launch), ("services", service)):
+        answer = await client.post(f"/v1/projects/1a5/{path}", body)
+        assert (answer.status, "requestedHostId" in str(answer.body)) == (422, True)
