@@ -249,9 +249,15 @@ def lacks_health(container: Json) -> bool:
     return container.get("healthState") not in (None, "healthy")
 
 
+def open_upgrade(service: Json) -> Json:
+    """Return a service's field `upgrade` while it can be finished or rolled back, and otherwise an empty mapping."""
+    upgrade = service.get("upgrade") or {}
+    return {} if upgrade.get("finished") else upgrade
+
+
 def _monitor_seconds(row: Json) -> float:
     """Return the seconds for which an upgrade monitors all its batches."""
-    strategy = (row.get("upgrade") or {}).get("inServiceStrategy") or {}
+    strategy = open_upgrade(row).get("inServiceStrategy") or {}
     if not strategy.get("monitorMillis"):
         return 0.0
     batches = math.ceil(max(row["scale"], count_running(row)) / strategy["batchSize"])
@@ -260,7 +266,7 @@ def _monitor_seconds(row: Json) -> float:
 
 def _without_replaced(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:
     """Leave out the containers that an upgrade or its rollback replaces: their crashes may be the reason for it."""
-    strategy = (row.get("upgrade") or {}).get("inServiceStrategy") or {}
+    strategy = open_upgrade(row).get("inServiceStrategy") or {}
     after, until = strategy.get("newAfterIndex"), strategy.get("newUntilIndex")
     if after is None:
         return tuple(containers)

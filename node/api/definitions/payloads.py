@@ -110,6 +110,7 @@ _SERVICES = (
     ),
     _input_type(
         "serviceUpgrade",
+        finished=define("boolean", description="whether the upgrade is over, so that it cannot be rolled back"),
         inServiceStrategy=define("inServiceUpgradeStrategy", CREATE | NULLABLE),
         toServiceStrategy=define("toServiceUpgradeStrategy", CREATE | NULLABLE),
     ),

@@ -38,7 +38,7 @@ from node.state.service_states import OPEN_UPGRADE_STATES, ServiceAction, may_up
 
 
 def upgrade_values(row: Service) -> Values | None:
-    """Return the service's API field `upgrade`; None unless an upgrade is still to be finished or rolled back."""
+    """Return the service's API field `upgrade`: the upgrade in progress, or else the last in-service upgrade."""
     upgrade, succession = row.upgrade, row.succession
     if succession is not None:
         to_service = {
@@ -48,9 +48,9 @@ def upgrade_values(row: Service) -> Values | None:
             "toServiceId": format_id("service", succession.service_id),
             "updateLinks": None,
         }
-        return {"inServiceStrategy": None, "toServiceStrategy": to_service}
+        return {"finished": False, "inServiceStrategy": None, "toServiceStrategy": to_service}
     if upgrade is None:
-        return None
+        return _finished_upgrade_values(row) if row.version_stamp else None
     version, previous = version_of(row.id, row.version_stamp), version_of(row.id, upgrade.previous_stamp)
     strategy = {
         "batchSize": upgrade.batch_size,
@@ -67,7 +67,21 @@ def upgrade_values(row: Service) -> Values | None:
         "skipDependencies": list(row.skip_dependencies) or None,
         "startFirst": upgrade.start_first,
     }
-    return {"inServiceStrategy": strategy, "toServiceStrategy": None}
+    return {"finished": False, "inServiceStrategy": strategy, "toServiceStrategy": None}
+
+
+def _finished_upgrade_values(row: Service) -> Values:
+    """Derive the upgrade that led to the current version from the history, since the state drops its record."""
+    version = version_of(row.id, row.version_stamp)
+    previous = next((each for each in reversed(row.launch_history) if (each.until or 0) <= row.version_stamp), None)
+    strategy = {
+        **pace_values(row.pace or UsualPace()),
+        "launchConfig": launch_config_values(row.launch, version),
+        "previousLaunchConfig": previous and launch_config_values(previous.launch, None),
+        "previousSecondaryLaunchConfigs": previous and sidekick_values(previous.sidekicks, None),
+        "secondaryLaunchConfigs": sidekick_values(row.sidekicks, version),
+    }
+    return {"finished": True, "inServiceStrategy": strategy, "toServiceStrategy": None}
 
 
 def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeToService:

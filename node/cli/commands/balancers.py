@@ -17,7 +17,7 @@ from node.cli.options import connection_options, list_options, output_options, w
 from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.port_rules import RULE, listener_port, listener_text, port_entries, read_listener, read_rule, rule_text
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import GLOBAL_LABEL, Goal, is_global, outcome_verb, wait_for
+from node.cli.waiting import GLOBAL_LABEL, Goal, is_global, open_upgrade, outcome_verb, wait_for
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -188,7 +188,7 @@ def update(session: ApiSession, /, balancer: str, **option_values: Any) -> None:
     launch |= {} if ports == (old["launchConfig"].get("ports") or []) else {"ports": ports}
     if not body and not launch:
         raise click.UsageError("nothing to change: give an option such as --rule")
-    if launch and old["upgrade"] is not None:
+    if launch and open_upgrade(old):
         try_ = f"`node service finish {name}` or `node service rollback {name}`, then try again"
         raise CliError(f"{name} needs new containers for this", f"it is {old['state']}", try_)
     session.client.put(session.path("lb", found.id), body)

@@ -20,7 +20,7 @@ from node.cli.names import NamedRow
 from node.cli.options import connection_options, wait_options
 from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import Goal, is_rolled_back, outcome_verb, wait_for
+from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -216,7 +216,7 @@ def _require_new_build(session: ApiSession, service: Json, image: str | None) ->
 
 
 def _warn_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
-    strategy = (session.client.get(session.path("service", found.id)).get("upgrade") or {}).get("inServiceStrategy")
+    strategy = open_upgrade(session.client.get(session.path("service", found.id))).get("inServiceStrategy")
     if strategy and not strategy["startFirst"]:
         why = "each old container stops first, or both would write to the same data"
         session.note(f"{why}: --label corral.start_first=always allows that")
@@ -342,7 +342,7 @@ def _goals_of(noun: str, found: NamedRow) -> list[Goal]:
     """Return the services that a step changes: those of a stack with an upgrade under way."""
     if noun == "service":
         return [_goal(found)]
-    rows = [row for row in found.row.get("services") or () if row.get("upgrade") is not None]
+    rows = [row for row in found.row.get("services") or () if open_upgrade(row)]
     return [Goal("service", f"{found.names[0]}/{row['name']}", str(row["id"])) for row in rows]
 
 
@@ -435,7 +435,7 @@ def rollback(
     name, launch = found.names[0], version["launchConfig"]
     if version["until"] is None:
         raise CliError(f"{name} has version {number} already", "", f"see `node service history {name}`")
-    undone = (found.row.get("upgrade") or {}).get("inServiceStrategy") or {}
+    undone = open_upgrade(found.row).get("inServiceStrategy") or {}
     has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
     previous = {key: value for key, value in (undone.get("previousLaunchConfig") or {}).items() if key != "version"}
     if previous == launch and has_same_builds:

@@ -73,9 +73,13 @@ export function endpointUrls(service: Service): readonly string[] {
 
 type Made = Pick<Container, "id" | "name" | "createIndex">;
 
+/** Return a service's upgrade while it can be finished or rolled back; the API also shows a finished one. */
+export const openUpgrade = ({ upgrade }: Pick<Service, "upgrade">): Service["upgrade"] =>
+  upgrade?.finished ? null : upgrade;
+
 /** Whether an upgrade that is not over made a container; all others are as before it. */
 export function isNew(service: Pick<Service, "upgrade">, container: Made): boolean {
-  const strategy = service.upgrade?.inServiceStrategy;
+  const strategy = openUpgrade(service)?.inServiceStrategy;
   const index = container.createIndex ?? 0;
   return !!strategy && index > (strategy.newAfterIndex ?? 0) && index <= (strategy.newUntilIndex ?? Infinity);
 }

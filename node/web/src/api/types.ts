@@ -2181,6 +2181,7 @@ export interface ServiceRestart extends Resource {
 }
 
 export interface ServiceUpgrade extends Resource {
+  readonly finished: boolean;
   readonly inServiceStrategy: InServiceUpgradeStrategy | null;
   readonly toServiceStrategy: ToServiceUpgradeStrategy | null;
 }

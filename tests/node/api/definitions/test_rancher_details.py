@@ -107,3 +107,19 @@ async def test_valid_host_ids_are_refused_instead_of_ignored() -> None:
     for path, body in (("containers", launch), ("services", service)):
         answer = await client.post(f"/v1/projects/1a5/{path}", body)
         assert (answer.status, "requestedHostId" in str(answer.body)) == (422, True)
+
+
+async def test_upgrade_stays_readable_after_it_is_finished() -> None:
+    replica = SettlingReplica()
+    replica.round_ms = 1000
+    client = Client(replica, is_local=True)
+    assert (await make_service(client, await make_stack(client), startOnCreate=True))["upgrade"] is None
+    for image, ending in (("docker:second", "finishupgrade"), ("docker:third", "rollback")):
+        sent = {"inServiceStrategy": {"launchConfig": {"imageUuid": image}, "batchSize": 2}}
+        assert not (await act(client, "upgrade", sent))["upgrade"]["finished"]
+        upgrade = (await act(client, ending))["upgrade"]
+        strategy = upgrade["inServiceStrategy"]
+        assert (upgrade["finished"], strategy["batchSize"]) == (True, 2)
+        assert strategy["launchConfig"]["imageUuid"] == "docker:second"
+        assert strategy["previousLaunchConfig"]["imageUuid"] == LAUNCH["imageUuid"]
+    await act(client, "upgrade", upgrade)  # Clients send back what they have read.

@@ -1,6 +1,6 @@
 /** Changes the rules of a load balancer.  Only other public ports need new containers. */
 import { post, put } from "../../api/client.ts";
-import { type Balancer, isBalancer } from "../../api/services.ts";
+import { type Balancer, isBalancer, openUpgrade } from "../../api/services.ts";
 import { listUrl, store } from "../../context.ts";
 import { type BalancerForm, balancerForm, fieldsOf, listenerPort, publicPorts } from "../../launch/balancer.ts";
 import { isSame } from "../../launch/form.ts";
@@ -54,7 +54,7 @@ function Form({ service, hasLinks }: { service: Balancer; hasLinks: boolean }) {
     draft.drop();
     go(servicePath(service));
   });
-  const waits = isReplaced && (service.upgrade || !service.actions["upgrade"]) ? words.notNow : null;
+  const waits = isReplaced && (openUpgrade(service) || !service.actions["upgrade"]) ? words.notNow : null;
   return (
     <LongForm
       title={serviceWords.rules}

@@ -1,6 +1,6 @@
 /** Why a service is in problem: what the cluster says, and the last lines of a container that is ill. */
 
-import { countUnits, isBalancer, isGlobal } from "../../api/services.ts";
+import { countUnits, isBalancer, isGlobal, openUpgrade } from "../../api/services.ts";
 import type { Lists } from "../../api/store.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
@@ -29,7 +29,7 @@ const LINES = 10;
 
 /** Why a service waits for a host, if it does: that may never come. */
 export function Waiting({ service }: { service: Service }) {
-  const isWaiting = service.transitioning === "yes" && !service.upgrade && service.transitioningMessage;
+  const isWaiting = service.transitioning === "yes" && !openUpgrade(service) && service.transitioningMessage;
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const isPlaced =
     !isGlobal(service) &&
@@ -43,7 +43,7 @@ export function Waiting({ service }: { service: Service }) {
 
 /** Whether a balancer runs, but not as it should: mostly HAProxy has refused a change, and serves on as before. */
 export const isBehind = (service: Service): boolean =>
-  isBalancer(service) && service.condition === "ok" && !service.upgrade && !!service.transitioningMessage;
+  isBalancer(service) && service.condition === "ok" && !openUpgrade(service) && !!service.transitioningMessage;
 
 export function ServiceProblem({ service }: { service: Service }) {
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];

@@ -52,7 +52,7 @@ const words = speak(
 
 export function UpgradeInProgress({ service }: { service: Service }) {
   const { upgrade, actions } = service;
-  if (!upgrade) return null;
+  if (!upgrade || upgrade.finished) return null;
   const strategy = upgrade.inServiceStrategy;
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const kept = keptOf(service, containers);

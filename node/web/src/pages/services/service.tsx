@@ -10,6 +10,7 @@ import {
   isExternal,
   isGlobal,
   mayHaveDomains,
+  openUpgrade,
   runsContainers,
   sourceOf,
 } from "../../api/services.ts";
@@ -176,7 +177,7 @@ function Head({ service }: { service: Service }) {
         <span class="soft">/</span>
       </nav>
       <h1>{service.name}</h1>
-      <State row={service} says={toneOf(service) !== "bad" && !service.upgrade && !isBehind(service)} />
+      <State row={service} says={toneOf(service) !== "bad" && !openUpgrade(service) && !isBehind(service)} />
       <Power row={service} />
       <Waiting service={service} />
       <div class="push">
@@ -186,14 +187,14 @@ function Head({ service }: { service: Service }) {
         )}
         {upgrade && runsContainers(service) && (
           <a
-            class={service.upgrade || isBalancer(service) ? "button" : "button is-main"}
+            class={openUpgrade(service) || isBalancer(service) ? "button" : "button is-main"}
             href={`${servicePath(service)}/upgrade`}
           >
             {serviceWords.upgrade}
           </a>
         )}
         {hasRules(service) && (
-          <a class={service.upgrade ? "button" : "button is-main"} href={`${servicePath(service)}/rules`}>
+          <a class={openUpgrade(service) ? "button" : "button is-main"} href={`${servicePath(service)}/rules`}>
             {serviceWords.rules}
           </a>
         )}

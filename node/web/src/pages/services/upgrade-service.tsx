@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { amountOf } from "../../api/numbers.ts";
-import { imageOf, isBalancer, runsContainers } from "../../api/services.ts";
+import { imageOf, isBalancer, openUpgrade, runsContainers } from "../../api/services.ts";
 import type { Service } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { type Changes, type Config, configOf, isSame } from "../../launch/form.ts";
@@ -147,7 +147,7 @@ function Form({ service }: { service: Service }) {
     go(servicePath(service));
   });
   const error = action[1];
-  const previous = service.upgrade?.inServiceStrategy?.previousLaunchConfig;
+  const previous = openUpgrade(service)?.inServiceStrategy?.previousLaunchConfig;
   const isSameAsNow = wanted.every((config, at) => isSame(config, configs[at]));
   const parts = configs.map((config, at) => ({
     name: config.name ?? service.name ?? "",

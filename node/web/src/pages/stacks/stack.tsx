@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
-import { endpointUrls, isBuiltIn, keptOf, sourceOf } from "../../api/services.ts";
+import { endpointUrls, isBuiltIn, keptOf, openUpgrade, sourceOf } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, mayCreate, mayUse, schemas, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
@@ -203,7 +203,7 @@ function Warnings({ texts }: { texts: readonly string[] }) {
 
 /** The ways on for all upgrades of the stack at once. */
 function Upgrades({ stack, services }: { stack: Environment; services: readonly Service[] }) {
-  const upgrading = services.filter((each) => each.upgrade);
+  const upgrading = services.filter((each) => openUpgrade(each));
   // An upgrade from files also waits for its end if it has changed no service.
   if (upgrading.length === 0 && !stack.actions["finishupgrade"]) return null;
   const kept = upgrading.map((each) => keptOf(each, store.value?.where("containers", "serviceId", each.id) ?? []).size);
