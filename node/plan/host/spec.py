@@ -71,7 +71,9 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     changed["hostname"] = hostname_of(container)
     if uses_cluster_dns(launch):
         # Its resolv.conf names the cluster's DNS server and contains the search suffixes.
-        changed |= {"dns": (), "dns_search": (), "dns_opt": ()}
+        # On the overlay, Docker's embedded resolver (127.0.0.11) forwards to `dns`, from the container's own address.
+        servers = (NAMESERVER_ADDRESS,) if launch.network_mode == "managed" else ()
+        changed |= {"dns": servers, "dns_search": (), "dns_opt": ()}
     if launch.is_balancer:
         changed["expose"] = tuple(str(each.port) for each in listeners_of(launch))
     if requests_api_key(launch.labels):

@@ -188,7 +188,7 @@ def test_container_outside_of_the_overlay_asks_for_names_if_its_label_says_so(
     if asks_us:
         assert spec.resolv_conf is not None
         assert spec.resolv_conf.startswith("search shop.rancher.internal web.shop.rancher.internal rancher.internal\n")
-    assert spec.launch.dns == (() if asks_us else ("192.0.2.53",))
+    assert spec.launch.dns == (("169.254.169.250",) if mode == "managed" else () if asks_us else ("192.0.2.53",))
     scopes, resolvers = bridge_clients(state, 1, {state.containers[1].uuid: "172.17.0.2", "stranger": "172.17.0.3"})
     assert set(scopes) == set(resolvers) == ({"172.17.0.2"} if mode == "bridge" and asks_us else set())
 

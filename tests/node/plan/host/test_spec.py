@@ -40,7 +40,7 @@ def test_managed_container_has_our_network_address_ports_and_resolv_conf() -> No
     )
     assert [(port.public, port.private) for port in spec.ports] == [(10086, 80)]
     assert (spec.resolv_conf or "").endswith("nameserver 169.254.169.250\n")
-    assert spec.launch.dns == ()
+    assert spec.launch.dns == ("169.254.169.250",), "Docker's embedded resolver forwards to the cluster's"
 
 
 def test_container_on_the_hosts_network_keeps_dockers_resolv_conf() -> None:
