@@ -41,11 +41,13 @@ class MountParser:
         """The content of each secret and config seen so far, by its name in the cluster; None if it is external."""
         self.relative_mounts: set[str] = set()
         """The absolute source paths of the bind mounts seen so far that were written as relative paths."""
+        self.own_volumes: set[str] = set()
+        """The names of the volumes seen so far that belong to the project, which external volumes do not."""
 
     def read(self, raw: Mapping[str, Value]) -> dict[str, Any]:
         """Parse `volumes`, `tmpfs`, `secrets` and `configs` among a service's keys `raw` into LaunchConfig fields.
 
-        Also adds to `self.secrets` and `self.relative_mounts`.
+        Also adds to `self.secrets`, `self.relative_mounts` and `self.own_volumes`.
         """
         tmpfs = dict(each.partition(":")[::2] for each in values.texts(raw["tmpfs"])) if "tmpfs" in raw else {}
         mounts = map(_parse_mount, raw["volumes"].items()) if "volumes" in raw else ()
@@ -93,6 +95,8 @@ class MountParser:
             return key if source.source.is_legacy else self._undeclared(source), None
         if is_external(settings):
             settings["external"].warn("if no host has an external volume, an empty one is created")
+        else:
+            self.own_volumes.add(self._name(key, settings))
         driver = read_driver(settings["driver"]) if "driver" in settings else "local"
         options = values.mapping(settings["driver_opts"]) if "driver_opts" in settings and driver else {}
         if driver == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")) and options.get("device"):
@@ -109,6 +113,7 @@ class MountParser:
             source.warn(f"{problem}: the stack keeps its {key}, which other stacks may share; declare it as {shared}")
             return key
         source.warn(f"{problem}: it is called {own}; for the data in a volume {key}, declare {shared}")
+        self.own_volumes.add(own)
         return own
 
     def _name(self, key: str, settings: Mapping[str, Value]) -> str:

@@ -177,6 +177,10 @@ class Project:
     is_isolated: bool | None = None
     """The value of `x-corral.isolated`; None if the files do not set it."""
     declares_networks: bool = False
+    own_volumes: frozenset[str] = frozenset()
+    """The names in the cluster of the mounted volumes that belong to the project, which external volumes do not."""
+    is_legacy: bool = False
+    """Whether a service comes from a file of version 1."""
 
     @property
     def isolates_new_stack(self) -> bool | None:

@@ -186,6 +186,8 @@ def _project(
         relative_mounts=dict.fromkeys(mounts.relative_mounts, ""),
         builds=builds,
         declares_networks=bool(tree["networks"]),
+        own_volumes=frozenset(mounts.own_volumes),
+        is_legacy=any(each.source.is_legacy for each in services.values()),
     )
 
 

@@ -5,13 +5,14 @@ It has the commands and options of rancher-compose, and adds others such as `ps`
 
 import json
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
 import click
 import msgspec
 
+from node.cli.commands.compose_containers import down, exec_
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import one_off_body, run_container, run_options
@@ -21,13 +22,13 @@ from node.cli.compose.deployment import Deployment, choose_services, clamp_inter
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, drop_unused_copies, report_data_hosts
 from node.cli.compose.jobs import STEADY_SECONDS
+from node.cli.compose.loading import load_with_stack
 from node.cli.compose.report import Report, render_planned
-from node.cli.compose.stack import RemoteStack, has_containers
+from node.cli.compose.stack import has_containers
 from node.cli.confirming import abandon_option, warn_of_anonymous_volumes
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
-from node.cli.inputs import check_name
-from node.cli.lazy import CONTEXT_SETTINGS, CliCommand, CliGroup
+from node.cli.lazy import CONTEXT_SETTINGS, CliGroup
 from node.cli.names import REMOVED_STATES, candidates_of
 from node.cli.options import connection_options, list_options, progress_options
 from node.cli.output import clean
@@ -41,7 +42,6 @@ from node.state.rules.configs import MAX_SCALE
 F = TypeVar("F", bound=Callable[..., Any])
 
 HINTS = {
-    "exec": "exec -it STACK/SERVICE sh",
     "cp": "cp STACK/SERVICE:PATH .",
     "images": "image ls",
     "port": "compose ps",
@@ -79,16 +79,6 @@ def _batch_options(batch_size: int | None, milliseconds: int | None) -> Callable
         help=f"Milliseconds between batches; default: {milliseconds or 'as in the files, or 1000'}.",
     )
     return lambda func: size(pause(func))
-
-
-def _unsupported_option(*names: str, why: str) -> Callable[[F], F]:
-    """Add a hidden Docker Compose option that fails with `why`, which says what to do instead."""
-
-    def refuse(ctx: click.Context, param: click.Parameter, is_given: bool) -> None:
-        if is_given:
-            raise click.UsageError(f"there is no {names[0]}: {why}", ctx)
-
-    return click.option(*names, is_flag=True, hidden=True, expose_value=False, callback=refuse)
 
 
 _services = click.argument("services", nargs=-1)
@@ -148,14 +138,7 @@ def _load_deployment(
     A command `deploys` if it sends those settings to the cluster.
     """
     options: FileOptions = click.get_current_context().obj
-    report = Report(session, verbose=options.verbose)
-    stacks = []
-
-    def variables(name: str) -> Mapping[str, str]:
-        stacks.append(RemoteStack(session, report, check_name(name, "stack")))
-        return (stacks[0].row or {}).get("environment") or {}
-
-    project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
+    project, stack, report = load_with_stack(session, options, named)
     if project.from_stack:
         report.info(f"Variables from stack {project.name} in the cluster: {', '.join(project.from_stack)}")
     if deploys:
@@ -165,8 +148,8 @@ def _load_deployment(
     for warning in project.warnings if warns else ():
         report.warn(warning)
     if warns:
-        project = adapt_to_cluster(project, stacks[0], report, where)
-    return Deployment(project, stacks[0], report)
+        project = adapt_to_cluster(project, stack, report, where)
+    return Deployment(project, stack, report)
 
 
 def _finish(deployment: Deployment, names: Sequence[str], *, follows: bool = False) -> None:
@@ -341,7 +324,6 @@ def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
 @command.command("stop", examples=("node compose stop", "node compose stop web"))
 @_services
 @click.option("--timeout", "-t", type=int, metavar="SECONDS", help="Has no effect: see stop_grace_period.")
-@_unsupported_option("--volumes", "-v", why="volumes stay; `rm` removes services, and `node volume rm` a volume")
 @_shared_options
 @pass_session
 def stop(session: ApiSession, services: tuple[str, ...], timeout: int | None) -> None:
@@ -353,15 +335,8 @@ def stop(session: ApiSession, services: tuple[str, ...], timeout: int | None) ->
     _finish(deployment, names)
 
 
-command.add_command(
-    CliCommand(
-        "down",
-        callback=stop.callback,
-        params=stop.params,
-        help="The same as stop; `rm` removes services.",
-        examples=("node compose down", "node compose down web"),
-    )
-)
+command.add_command(down)
+command.add_command(exec_)
 
 
 @command.command("restart", examples=("node compose restart", "node compose restart web --batch-size 2"))

@@ -21,6 +21,7 @@ from node.cli.ending import exit_on_signals
 from node.cli.errors import LOST_STREAM_ADVICE, CliError, Interrupted, with_program_name
 from node.cli.finding import check_role, find_running, require_action
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
+from node.cli.names import NamedRow
 from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
 
@@ -48,12 +49,18 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
 
     Put options before the name; everything after it belongs to the command.
     """
-    from node.cli.sockets import SocketEnded, connect_with
-
-    words = _command_arguments(container, words)
+    words = command_arguments(container, words)
     if has_tty and interactive and not sys.stdin.isatty():
         raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
-    found = find_running(session, container)
+    return run_in_container(session, find_running(session, container), words, interactive=interactive, has_tty=has_tty)
+
+
+def run_in_container(
+    session: ApiSession, found: NamedRow, words: tuple[str, ...], *, interactive: bool, has_tty: bool
+) -> int:
+    """Run the command `words` in the container `found` with this process's standard streams; return its exit code."""
+    from node.cli.sockets import SocketEnded, connect_with
+
     name = found.names[0]
     check_role(session, "container", found, "execute")
     require_action(found, "execute", f"nothing can run in {name}")
@@ -81,14 +88,14 @@ def attach_stdio(socket: "ClientSocket", *, interactive: bool, has_tty: bool) ->
         return _StdioRelay(socket, sys.stdin.fileno() if interactive else None, resizes).run()
 
 
-def _command_arguments(name: str, words: tuple[str, ...]) -> tuple[str, ...]:
+def command_arguments(name: str, words: tuple[str, ...], subcommand: str = "exec") -> tuple[str, ...]:
     """Return the command, without the `--` that may stand before it; no program's name begins with a hyphen."""
     if words[0] == "--" and len(words) > 1:
         return words[1:]
     if words[0].startswith("-"):
         options = list(itertools.takewhile(lambda word: word.startswith("-"), words))
         rest = words[len(options) :] or ("COMMAND",)
-        right = with_program_name(f"`node exec {shlex.join([*options, name, *rest])}`")
+        right = with_program_name(f"`node {subcommand} {shlex.join([*options, name, *rest])}`")
         raise click.UsageError(f"options go before the name: {right}")
     return words
 

@@ -121,12 +121,26 @@ def prune(session: ApiSession, host: str | None, dry_run: bool, yes: bool) -> No
 
 def _remove(session: ApiSession, found: Sequence[NamedRow], *, yes: bool) -> None:
     """List the volumes, ask for confirmation and remove them, continuing after failures."""
+    confirm_removal(session, found, yes=yes)
+    removed = remove_volumes(session, found)
+    session.printer.rows(_COLUMNS[:-1], removed)
+    if len(removed) < len(found):
+        raise click.exceptions.Exit(FAILED)
+
+
+def confirm_removal(session: ApiSession, found: Sequence[NamedRow], *, yes: bool) -> None:
+    """List the volumes that are to be removed, and raise CliError unless the user confirms."""
     for each in found:
         what = "is forgotten; its files stay" if each.row["isHostPath"] else "is deleted with its data"
         size = "" if each.row["sizeBytes"] is None else f" ({render_size(each.row['sizeBytes'])})"
-        session.note(f"{clean(each.names[0])}{size} {what}")
+        path = "" if each.row["name"] else f" at {each.row['path']} of {_users_of(each.row)}"
+        session.note(clean(f"{each.names[0]}{path}{size} {what}"))
     if found:
         session.confirm(f"Remove them{session.where}? This cannot be undone.", yes=yes)
+
+
+def remove_volumes(session: ApiSession, found: Sequence[NamedRow]) -> list[Json]:
+    """Remove volumes, print each failure, and return the rows of the removed volumes."""
     removed = []
     for each in found:
         try:
@@ -134,6 +148,4 @@ def _remove(session: ApiSession, found: Sequence[NamedRow], *, yes: bool) -> Non
             removed.append(each.row)
         except CliError as error:
             error.show()
-    session.printer.rows(_COLUMNS[:-1], removed)
-    if len(removed) < len(found):
-        raise click.exceptions.Exit(FAILED)
+    return removed

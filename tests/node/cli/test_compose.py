@@ -366,7 +366,7 @@ def test_link_to_a_service_that_depends_on_it_holds_up_neither(compose: Compose,
         ("", "-f /dev/zero up", 1, "more than 4 MiB"),
         ("", "scale web=many", 2, "expected SERVICE=N"),
         ("", "up --rollback --build", 2, "--rollback goes with neither"),
-        ("", "down -v", 2, "volumes stay"),
+        ("", "down -v", 2, "only stops files of version 1"),
         ("", "start", 1, "there is no stack shop"),
     ],
 )

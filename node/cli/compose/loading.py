@@ -1,0 +1,25 @@
+"""Loads what every command of `node compose` works on: the project from its files, and its stack from the cluster."""
+
+from collections.abc import Mapping, Sequence
+
+from node.cli.compose.files import FileOptions, load_project
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack
+from node.cli.inputs import check_name
+from node.cli.session import ApiSession
+from node.compose.project import Project
+
+
+def load_with_stack(
+    session: ApiSession, options: FileOptions, named: Sequence[str]
+) -> tuple[Project, RemoteStack, Report]:
+    """Read the files with the variables of their stack. The `named` services are active regardless of profiles."""
+    report = Report(session, verbose=options.verbose)
+    stacks = []
+
+    def variables(name: str) -> Mapping[str, str]:
+        stacks.append(RemoteStack(session, report, check_name(name, "stack")))
+        return (stacks[0].row or {}).get("environment") or {}
+
+    project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
+    return project, stacks[0], report
