@@ -7,6 +7,7 @@ from dns.messages import VERSION as DNS_PROTOCOL
 from node.api.sockets.feed import Feed
 from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
+from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.local_images import LocalImages
 from node.capabilities.images.manual_builds import ManualBuildFinder
@@ -36,6 +37,8 @@ class HostParts:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
         self.overlay = self._make_overlay_loop()
         self.balancers = self._make_balancers()
+        self.counters = BalancerCounters(self.balancers.status_of, link, adapters.offload)
+        """Collects the traffic counters of load balancers."""
         bridge, is_current = adapters.bridge, lambda: consensus.is_current
         self.guard = AddressGuard(me, consensus, bridge, adapters.offload, is_current) if bridge else None
         """Prevents address spoofing and isolates stacks; None without an overlay."""
@@ -110,6 +113,7 @@ class HostParts:
             is_refused=lambda: bool(base.link.refused_by),
             is_fenced=lambda: base.fence.is_fenced,
             balancers=self.balancers,
+            counters=self.counters,
             quiescer=self.quiescer,
             containers_with=None if files is None else partial(adapters.offload, files.containers_with),
             signing_key=base.keys.lasting,

@@ -10,7 +10,6 @@ from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
 from node.assembly.membership import MembershipParts
 from node.capabilities.alerts.dispatcher import AlertDispatcher, AlertSender
-from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.monitoring.bundles import DebugBundles
 from node.capabilities.monitoring.cluster_doctor import ClusterDoctor
 from node.capabilities.monitoring.container_path import ContainerPathChecker
@@ -47,8 +46,6 @@ class MonitoringParts:
         self.usages = HostUsageCache(adapters.machine, link, now_ms)
         outside = (adapters.machine.read_counters, adapters.usage, now_ms, offload)
         self.history = UsageHistory(me, consensus, engine, link, *outside)
-        self.counters = BalancerCounters(host.balancers.status_of, link, offload)
-        """Collects the traffic counters of load balancers."""
         stand_in = None if adapters.overlay else options.dns_listen[0]
         self.lookups = Lookups(
             me, consensus, engine, link, lambda: adapters.resolvers.current().servers, stand_in, adapters.dial

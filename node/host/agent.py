@@ -17,6 +17,7 @@ import trio
 from msgspec.structs import replace
 
 from node.auth.container_keys import container_secret
+from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
 from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
@@ -114,6 +115,7 @@ class Agent:
     If `ready` is given, no container starts until it is set, which means that the network is up.
 
     `fetch` gets an image from another host. `balancers` prepares the files of load balancer containers.
+    `counters` tells when the load balancers of all hosts have finished their requests to a container that is to stop.
     `containers_with` returns the running containers that mount any of the given volumes, including foreign ones.
     """
 
@@ -130,6 +132,7 @@ class Agent:
         is_refused: Callable[[], bool] = lambda: False,
         is_fenced: Callable[[], bool] = lambda: False,
         balancers: Balancers | None = None,
+        counters: BalancerCounters | None = None,
         signing_key: Callable[[], bytes] = bytes,
         guard: AddressGuard | None = None,
         quiescer: Quiescer | None = None,
@@ -142,15 +145,14 @@ class Agent:
         no member, and `is_fenced` whether that is certain, so that all containers must stop. `guard` keeps their
         firewall rules. `quiescer` knows the containers that a backup or a restore needs as they are.
         """
-        self._me = me
-        self._consensus = consensus
+        self._me, self._consensus = me, consensus
         self._engine = engine
         self._ready = ready
         self._now_ms = now_ms
         self._seal_private = seal_private
         self._host_search = host_search
         self._is_refused, self._is_fenced = is_refused, is_fenced
-        self._balancers = balancers
+        self._balancers, self._counters = balancers, counters
         self._signing_key = signing_key
         self._guard = guard
         self._quiescer = quiescer
@@ -390,6 +392,8 @@ class Agent:
     async def _act(self, action: AnyAction) -> None:
         if isinstance(action, Stop | Restart) and action.after:
             await trio.sleep(action.after)
+            if self._counters is not None:
+                await self._counters.wait_drained(self._consensus.state, action.key, action.timeout)
         # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
         is_slow = isinstance(action, Pull | Resolve) or not counts_toward_limit(action)
         before_start = self._guard.prepare_start if self._guard else None

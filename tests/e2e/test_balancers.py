@@ -1,5 +1,6 @@
 """A load balancer in real containers: it follows an upgrade, refuses a bad configuration, and outlasts its daemon."""
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -149,3 +150,23 @@ def check_host_name(cluster: Cluster, path: str) -> None:
 
 def is_web(row: Json) -> bool:
     return str(row["name"]).startswith("front_web_") and row["state"] == "running"
+
+
+SLOW_SERVER = r"""
+mkdir /cgi-bin; printf '#!/bin/sh\ntouch /began; sleep 15; printf "Content-Type: text/plain\r\n\r\ndone"' >/cgi-bin/slow
+chmod +x /cgi-bin/slow; httpd -h /; exec pause
+"""
+
+
+@pytest.mark.tier(4)
+def test_slow_post_outlasts_the_upgrade_of_a_program_that_exits_on_its_signal(cluster: Cluster) -> None:
+    web = {"image": "busybox:latest", "command": ["sh", "-c", SLOW_SERVER], "stop_grace_period": "30s"}
+    balancer = {"image": "rancher/load-balancer-service", "ports": [f"{PORT}:80"], "links": ["web"]}
+    file = json.dumps({"name": "front", "services": {"web": web, "lb": balancer}})
+    cluster.lab.exec("h1", ["node", "compose", "-f", "-", "up", "-d"], input=file, timeout=150)
+    web_host, balancer_host = (cluster.host_of(cluster.find(f"front_{name}_1")) for name in ("web", "lb"))
+    post = cluster.lab.spawn("h1", ["curl", "-sd", "", f"http://{balancer_host}:{PORT}/cgi-bin/slow"])
+    eventually(lambda: cluster.inside(web_host, "front_web_1", "ls", "/began"), "the request has arrived")
+    cluster.node("h1", "service", "upgrade", "front/web", "-e", "VERSION=2", "--start-first")
+    post.wait(30)
+    assert post.output() == "done"

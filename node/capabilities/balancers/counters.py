@@ -6,10 +6,11 @@ from dataclasses import dataclass, field
 import trio
 
 from node.capabilities.balancers.plan.status import BalancerStatus, combine_statuses
-from node.model import Host
+from node.model import Container, Host, State
 from node.parts import Part
 from node.peers.rpc import PeerClient, Rpc, json_codec, msgpack_codec
 from node.ports import Offload
+from node.state.traffic.port_rules import port_rules
 from protocol.messages import Kind
 
 CACHE_TTL = 1.0
@@ -63,3 +64,32 @@ class BalancerCounters:
                 last.is_known.set()
         await last.is_known.wait()
         return last.status
+
+    async def wait_drained(self, state: State, uuid: str, timeout: float) -> None:
+        """Wait until no load balancer has a request in flight to the container `uuid`, which has left its targets.
+
+        Gives up after about `timeout` seconds, because a websocket or a TCP connection may never end.
+        """
+        if (container := next((row for row in state.containers.values() if row.uuid == uuid), None)) is None:
+            return
+        deadline, prefix = trio.current_time() + timeout, f"{container.address}:"
+        for service_id, hosts in (await self.offload(_balancers_before, state, container)).items():
+            while trio.current_time() < deadline:
+                targets = (await self.status_of(service_id, hosts)).targets
+                if not any(each.connections and each.target.startswith(prefix) for each in targets):
+                    break
+                await trio.sleep(CACHE_TTL)
+
+
+def _balancers_before(state: State, container: Container) -> dict[int, list[Host]]:
+    """Return the hosts of each load balancer with a rule for a container's service or a selector, by service id."""
+    found: dict[int, set[int]] = {
+        row.id: set()
+        for row in state.services.values()
+        if row.environment_id == container.environment_id
+        and any(rule.selector or rule.service_id == container.service_id for rule in port_rules(state, row))
+    }
+    for row in state.containers.values() if found else ():
+        if row.service_id in found and row.host_id and row.seen.status == "running" and row.removed is None:
+            found[row.service_id].add(row.host_id)
+    return {key: [state.hosts[each] for each in sorted(ids) if state.hosts[each].up] for key, ids in found.items()}

@@ -5,11 +5,14 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from math import inf
 from random import Random
+from typing import Any
 
 import pytest
 import trio
 from trio.testing import MockClock
 
+from node.capabilities.balancers.counters import BalancerCounters
+from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus
 from node.commands import (
     CreateContainer,
     CreateService,
@@ -25,10 +28,13 @@ from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import NAME_LABEL, MemoryEngine
 from node.host.agent import ENGINE_RETRY, MAX_PARALLEL_STEPS, Agent
-from node.model import DEFAULT_ENVIRONMENT_ID, Confinement, Container, LaunchConfig
+from node.model import DEFAULT_ENVIRONMENT_ID, Confinement, Container, Domain, LaunchConfig
+from node.peers.rpc import PeerCaller
 from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVolume, Login, MountingContainer
+from protocol.ids import NodeId
+from protocol.messages import Kind
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch
 
@@ -129,14 +135,16 @@ class OneHost:
 
 
 @asynccontextmanager
-async def one_host(*, is_ready: bool = True) -> AsyncIterator[OneHost]:
+async def one_host(*, is_ready: bool = True, counters: BalancerCounters | None = None) -> AsyncIterator[OneHost]:
     async with leading_alone() as consensus, trio.open_nursery() as nursery:
         loop = LeaderLoop(ME, consensus, dead_since=dict, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(3))
         ready = trio.Event()
         if is_ready:
             ready.set()
         engine = SharedEngine(now_ms)
-        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, containers_with=engine.containers_with)
+        agent = Agent(
+            ME, consensus, engine, ready=ready, now_ms=now_ms, containers_with=engine.containers_with, counters=counters
+        )
         consensus.listen(lambda state, changes: loop.wakeup.set())
         consensus.listen(lambda state, changes: agent.wakeup.set())
         await nursery.start(loop.run)
@@ -303,6 +311,45 @@ async def test_agent_stops_a_container_only_after_clients_have_forgotten_its_add
         await host.consensus.submit(UpdateService(id=service_id, scale=1))
         await until(lambda: len(host.held()) == 1)
         assert trio.current_time() - began > 1.0
+
+
+class BusyBalancer:
+    """A peer link to a load balancer that has a request in flight to `address` until the time `until`."""
+
+    address: str | None = None
+    until = 0.0
+
+    def __init__(self) -> None:
+        self.counters = BalancerCounters(self._status, self, self._at_once)
+
+    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        return await self.counters.part.handlers[kind](PeerCaller(node, "192.0.2.1"), payload)
+
+    async def _status(self, service_id: int) -> BalancerStatus:
+        connections = int(trio.current_time() < self.until)
+        return BalancerStatus(
+            targets=(TargetStatus(target=f"{self.address}:80", state="draining", connections=connections),)
+        )
+
+    async def _at_once(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        return function(*arguments)
+
+
+@pytest.mark.parametrize(("busy", "request_takes", "waits"), [(1, 5, 5), (1, 999, 10), (0, 999, 1)])
+async def test_agent_stops_a_container_after_its_own_requests_or_its_stop_timeout(
+    autojump_clock: MockClock, busy: int, request_takes: float, waits: float
+) -> None:
+    balancer = BusyBalancer()
+    async with one_host(counters=balancer.counters) as host:
+        service_id = await host.create_service(scale=2)
+        await until(lambda: host.are_running(2))
+        await host.consensus.submit(UpdateService(id=service_id, domains=(Domain(name="a.test"),)))
+        await until(lambda: host.are_running(3))
+        began = trio.current_time()
+        balancer.address, balancer.until = host.rows()[busy].address, began + request_takes
+        await host.consensus.submit(UpdateService(id=service_id, scale=1))
+        await until(lambda: len(host.held()) == 2)
+        assert waits < trio.current_time() - began < waits + 3
 
 
 async def test_agent_says_that_a_container_is_paused_and_leaves_it(autojump_clock: MockClock) -> None:
