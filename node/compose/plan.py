@@ -20,7 +20,10 @@ from node.model import ServiceConfig
 from node.state.resources.volumes import why_old_stops_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data
+from node.state.rules.published import PortSpec, wanted_ports
 from node.state.service_kinds import runs_containers
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource
+from node.state.traffic.traefik import is_traefik
 from node.state.units import launches_of
 
 Step = Literal["create", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"]
@@ -62,6 +65,8 @@ class RunningStack:
     """The names of the environment's certificates."""
     is_isolated: bool | None = None
     """None if the stack does not exist yet."""
+    other_domains: Collection[DomainSource] | None = None
+    """The sources of other stacks' domains; None if the built-in balancer is stopped, or its ports do not matter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +145,7 @@ class PlanError(Exception):
 
     reason: Literal[
         "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens",
-        "no certificate",
+        "no certificate", "port",
     ]  # fmt: skip
     """What is wrong.
 
@@ -148,10 +153,13 @@ class PlanError(Exception):
     `no upgrade`: a rollback was requested, but none of the selected services has an upgrade to roll back.
     `removing` and `busy`: the service's state forbids the change. `immutable`: no upgrade can change a differing field.
     `data`: the upgrade would abandon data. `hyphens`: a new name contains `--`.
+    `port`: the service would wait forever for a port of the built-in balancer.
     """
     name: str = ""
     why: str = ""
-    """Details for the reasons `immutable` and `data`."""
+    """Details for the reasons `immutable`, `data`, `hyphens` and `port`."""
+    advice: str = ""
+    """What to do about the reasons `hyphens` and `port`."""
 
 
 def plan_project(project: Project, stack: RunningStack, options: PlanOptions) -> list[PlanEntry]:
@@ -173,7 +181,39 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
     removals = [PlanEntry("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
     services = [replace(each, after=order.get(each.name, ())) for each in services]
+    if options.command == "up" and _needs_built_in_balancer([*services, *removals], stack):
+        _check_web_ports(services, stack)
     return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
+
+
+def web_ports(config: ServiceConfig) -> list[PortSpec]:
+    """Return the ports of a service that the built-in balancer publishes too."""
+    ports = (port for launch in launches_of(config.launch, config.sidekicks) for port in wanted_ports(launch))
+    return [port for port in ports if port.protocol == "tcp" and port.public in (HTTP_PORT, HTTPS_PORT)]
+
+
+def _needs_built_in_balancer(plan: Sequence[PlanEntry], stack: RunningStack) -> bool:
+    """Whether the built-in balancer runs after the plan. A Traefik in the stack takes over the domains of labels."""
+    if stack.other_domains is None:
+        return False
+    changed = {each.name.lower() for each in plan if each.wanted or "remove" in each.steps}
+    configs = [each.service.config for name, each in stack.services.items() if name not in changed]
+    configs += [each.wanted.config for each in plan if each.wanted]
+    serves_labels = "label" in stack.other_domains and not any(is_traefik(each.launch) for each in configs)
+    return serves_labels or "field" in stack.other_domains or any(each.domains for each in configs)
+
+
+def _check_web_ports(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
+    """Raise PlanError if a service gains port 80 or 443. A service that had its port before the balancer keeps it."""
+    held = {port.public for each in stack.services.values() for port in web_ports(each.service.config)}
+    for each in plan:
+        for port in web_ports(each.wanted.config) if each.wanted and each.steps.keys() & {"create", "upgrade"} else ():
+            if port.public not in held:
+                why = f"the built-in balancer needs port {port.public} on every host, for the environment's domains"
+                # The balancer ends TLS itself, so a container's port for HTTPS is no target.
+                target = port.private if port.public == HTTP_PORT else "HTTP_PORT"
+                domain = f"`x-corral: {{domains: [{each.name.lower()}.example.com:{target}]}}`"
+                raise PlanError("port", each.name, why, f"replace the port with {domain}, or publish another port")
 
 
 def _plan_isolation(project: Project, stack: RunningStack, options: PlanOptions) -> Iterator[PlanEntry]:
@@ -256,7 +296,8 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
             raise PlanError("no service", name)
         for part in (name, *(each.name for each in planned.wanted.config.sidekicks)):
             if "--" in part and not options.is_atomic:
-                raise PlanError("hyphens", part)
+                why = "it has two hyphens in a row; `_` and `.` become hyphens"
+                raise PlanError("hyphens", part, why, "rename it in the files")
         planned.steps["create"] = "the stack lacks it"
     elif running.state == "removing" and options.command in ("up", "create"):
         raise PlanError("removing", name)

@@ -41,6 +41,7 @@ from node.state.resources.volumes import anonymous_paths
 from node.state.rules.published import wanted_ports
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
+from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
 from node.state.units import launches_of
 
 if TYPE_CHECKING:
@@ -120,12 +121,26 @@ def _plan(
     certificates = {each.name: each.id for each in own if each.removed is None}
     try:
         is_isolated = stack.is_isolated if isinstance(stack, Stack) else None
-        plan = plan_project(project, RunningStack(running, certificates=certificates, is_isolated=is_isolated), options)
+        domains = _other_domains(state, stack.environment_id, {row.id for row in rows})
+        deployed = RunningStack(running, certificates=certificates, is_isolated=is_isolated, other_domains=domains)
+        plan = plan_project(project, deployed, options)
         for planned in plan:
             planned.wanted = planned.wanted and _resolve_balancer(planned.wanted, state, certificates)
         return project, plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None
+
+
+def _other_domains(state: State, environment_id: int, own: Collection[int]) -> set[DomainSource] | None:
+    """Return `RunningStack.other_domains` for the stack whose services have the ids `own`."""
+    from node.compose.plan import STOPPED
+
+    others = {
+        key: row for key, row in state.services.items() if row.environment_id == environment_id and key not in own
+    }
+    if any(is_built_in_balancer(row) and row.state in STOPPED for row in others.values()):
+        return None
+    return {source for _, row, source in published_domains(state) if row.id in others}
 
 
 def _refusal(error: "PlanError") -> ApiError:
@@ -135,7 +150,8 @@ def _refusal(error: "PlanError") -> ApiError:
     if error.reason == "no certificate":
         detail = f"the environment has no certificate {error.name[:80]}: add it first"
         return ApiError("InvalidReference", detail, field="rancherCompose")
-    detail = f"service {error.name}: {error.why}: give it another name in the files, or remove it first"
+    advice = error.advice or "give it another name in the files, or remove it first"
+    detail = f"service {error.name}: {error.why}: {advice}"
     return ApiError("InvalidOption", detail, field="dockerCompose")
 
 

@@ -19,10 +19,11 @@ from node.cli.finding import check_isolated
 from node.cli.inputs import read_restart
 from node.cli.names import REMOVAL_STATES
 from node.cli.session import ApiSession
-from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, secrets_of
+from node.compose.plan import STOPPED, PlanError, PlanOptions, RunningService, RunningStack, secrets_of, web_ports
 from node.compose.project import ComposeService, Project, named_volumes, with_names
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
+from node.state.traffic.domains import DomainSource
 from node.state.units import launches_of
 
 Json = dict[str, Any]
@@ -30,6 +31,7 @@ Json = dict[str, Any]
 _LAUNCH_FIELDS = frozenset(each.encode_name for each in msgspec.structs.fields(LaunchConfig))
 _REFERENCES = {"requestedHostId": "1h", "registryCredentialId": "1c"}
 _ENDINGS = {"finishupgrade": "--confirm-upgrade", "rollback": "--rollback"}
+_IMPOSSIBLE = {"hyphens": "{} cannot be the name of a new service", "port": "service {} cannot publish its port"}
 _MISSING = {
     "no secret": ("the external secret {} is missing", "`node secret create {} FILE`"),
     "no certificate": ("Failed to find certificate {}", "`node certificate ls` lists them"),
@@ -89,7 +91,15 @@ class RemoteStack:
         targets = {name.lower() for name in self._qualified_names.values()} if leads_out else ()
         has_certificates = any(each.routes.all_certificates for each in project.services.values())
         is_isolated = None if self.row is None else bool(self.row.get("isolated"))
-        return RunningStack(services, secrets, targets, self._certificates if has_certificates else (), is_isolated)
+        certificates = self._certificates if has_certificates else ()
+        domains = self._other_domains() if any(web_ports(each.config) for each in project.services.values()) else None
+        return RunningStack(services, secrets, targets, certificates, is_isolated, domains)
+
+    def _other_domains(self) -> set[DomainSource] | None:
+        client, scope, own = self.session.client, self.session.scope, self.row and self.row["id"]
+        if any(row["builtIn"] and row["state"] in STOPPED for row in client.list(f"{scope}/loadbalancerservices")):
+            return None
+        return {row["source"] for row in client.list(f"{scope}/domains") if row["environmentId"] != own}
 
     def configs(self) -> list[ServiceConfig]:
         """Return the configuration of each service, parsed from its cached row."""
@@ -128,9 +138,8 @@ class RemoteStack:
                 why = f"the files no longer give it {error.why}"
                 try_ = "see `diff`, and check the folder, variables and -f of this command; --abandon-data goes on"
                 return CliError(f"service {name} would start without its data", why, try_)
-            case "hyphens":
-                why = "it has two hyphens in a row; `_` and `.` become hyphens"
-                return CliError(f"{name} cannot be the name of a new service", why, "rename it in the files")
+            case "hyphens" | "port":
+                return CliError(_IMPOSSIBLE[error.reason].format(name), error.why, error.advice)
             case "immutable":
                 try_ = f"give it a new name in the file and run `upgrade {name} NEW`; or `rm {name}`, then `up`"
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)

@@ -248,3 +248,46 @@ def test_rancher_compose_and_ours_agree_on_a_balancer(compose: Compose, served: 
         lines(compose("create"))
     trio.run(theirs)
     assert [each["steps"] for each in compose("up -u --plan --json").json] == [["start"]] * 2
+
+
+ON_PORT_80 = "services: {web: {image: a, ports: ['80:8000']}}"
+
+
+def test_plan_refuses_a_port_of_the_built_in_balancer_and_proposes_a_domain(
+    compose: Compose, typed: Typed, served: Served
+) -> None:
+    typed("service", "create", "other/site", "a", "--create-stack", "--domain", "a.example.com")
+    write(ON_PORT_80)
+    proposal = "x-corral: {domains: [web.example.com:8000]}"
+    for refused in map(compose, ("up --plan", "up -d")):
+        assert (refused.code, proposal in refused.err) == (1, True)
+    assert proposal in refusal(served, ON_PORT_80)
+    assert "web" not in services(served)
+    write(f"services: {{web: {{image: a, ports: ['80:80/udp', 80], {proposal}}}}}")
+    assert compose("up -d").code == 0
+    write(ON_PORT_80)
+    assert proposal in compose("up --plan --upgrade").err
+    typed("service", "stop", f"{BUILT_IN_STACK}/balancer")
+    assert compose("up --plan --upgrade").code == 0
+    by_api(served, ON_PORT_80, "&dryRun=true")
+
+
+def test_plan_refuses_port_443_beside_a_domain_of_the_same_files(compose: Compose) -> None:
+    write("services: {a: {image: a, ports: ['443:443']}, b: {image: a, x-corral: {domains: [b.example.com]}}}")
+    assert "needs port 443" in compose("up --plan").err
+
+
+def test_service_that_had_port_80_before_the_first_domain_can_be_upgraded(compose: Compose, typed: Typed) -> None:
+    write(ON_PORT_80)
+    assert compose("up -d").code == 0
+    typed("service", "create", "other/site", "a", "--create-stack", "--domain", "a.example.com")
+    write(ON_PORT_80.replace("image: a", "image: b"))
+    assert compose("up --plan --upgrade").code == 0
+
+
+def test_traefik_may_have_port_80_if_all_domains_come_from_its_labels(compose: Compose, typed: Typed) -> None:
+    label = "traefik.http.routers.a.rule=Host(`a.example.com`)"
+    typed("service", "create", "other/site", "a", "--create-stack", "-p", "81:80", "-l", label)
+    for image, code in (("a", 1), ("traefik", 0)):
+        write(ON_PORT_80.replace("image: a", f"image: {image}"))
+        assert compose("up --plan").code == code
