@@ -269,6 +269,7 @@ class StateChecker:
                 ]
                 may_lack = any(self._may_lack_image(each, host) for each in needed)
                 may_lack |= row.desired == "running" and any(lacks_value(state, each) for each in needed)
+                may_lack |= status != "running" and any(_has_running_twin(state, each) for each in needed)
                 is_to_run = row.desired == "running" and not is_past_drain_deadline(host)
                 differs = is_to_run != (status == "running") and not may_have_ended and not may_lack
                 if row.desired == "removed" or differs:
@@ -330,3 +331,10 @@ def _place(row: Container, state: State) -> str | None:
 
 def _runs(row: Container) -> bool:
     return row.removed is None and row.desired == "running" and row.seen.status == "running"
+
+
+def _has_running_twin(state: State, row: Container) -> bool:
+    """Whether a container says that it waits for a twin, and another one does run its image on one of its volumes."""
+    others = (each for each in state.containers.values() if each.seen.status == "running" and each.removed is None)
+    alike = (each for each in others if each.launch.image == row.launch.image)
+    return row.seen.awaits_twin and any({*each.launch.data_volumes} & {*row.launch.data_volumes} for each in alike)
