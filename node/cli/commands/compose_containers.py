@@ -68,7 +68,7 @@ def exec_(session: ApiSession, service: str, words: tuple[str, ...], index: int 
 @click.argument("services", nargs=-1)
 @click.option("--volumes", "-v", is_flag=True, help="Also delete the services' volumes, except external ones.")
 @click.option("--remove-orphans", is_flag=True, help="Also remove the stack's services that the files lack.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask before deleting volumes.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before volumes are deleted or left behind.")
 @click.option("--timeout", "-t", type=int, metavar="SECONDS", help="Has no effect: see stop_grace_period.")
 @progress_options("How long to wait while nothing moves", steady=STEADY_SECONDS)
 @connection_options(env=False)
@@ -109,7 +109,9 @@ def _remove(deployment: Deployment, names: Sequence[str], *, with_volumes: bool,
     stack, session, existing = deployment.stack, deployment.stack.session, deployment.existing(names)
     volumes = list(_deletable_volumes(deployment, names)) if with_volumes else []
     confirm_removal(session, volumes, yes=yes)
-    warn_of_anonymous_volumes(session, () if with_volumes else stack.rows(existing))
+    if not with_volumes and any(row.get("anonymousVolumes") for row in stack.rows(existing)):
+        warn_of_anonymous_volumes(session, stack.rows(existing))
+        session.confirm("The next `up` starts without that data, unlike after `stop`. Go on?", yes=yes)
     host = max((each.launch.labels.get(ON_LABEL, "") for each in stack.configs()), default="")
     deployment.stop([name for name in existing if "deactivate" in stack.require(name)["actions"]])
     deployment.remove(existing)
