@@ -71,6 +71,9 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.UpgradeStack() if stack := state.stacks.get(command.id):
             yield from (_unit_of(stack, each.name, each) for each in command.services)
             yield from (found for each in command.changes for found in _units_in(state, each))
+        case c.DeployRelease():
+            nested = filter(None, (command.upgrade, *command.changes))
+            yield from (found for each in nested for found in _units_in(state, each))
         case c.Batch():
             yield from (found for each in command.commands for found in _units_in(state, each))
 

@@ -123,7 +123,7 @@ class Node:
             EngineHealth(me, consensus, engine, host.agent, host.has_lost_rules).part,
             DiskWatch(me, consensus, engine).part,
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
-            Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng).part,
+            Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng, host.streams.open).part,
             ImagePuller(me, consensus, engine, seal_private=base.seal_private, fetch=host.images.fetch).part,
             host.manual_builds.part,
             *(each.part for each in (host.images, host.names, host.balancers, host.reporter, host.orchestrator)),

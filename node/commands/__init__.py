@@ -28,6 +28,7 @@ from node.commands.key_rotations import *
 from node.commands.login_providers import *
 from node.commands.pull_tasks import *
 from node.commands.redeploys import *
+from node.commands.releases import *
 from node.commands.second_factors import *
 from node.commands.secrets import *
 from node.commands.self_upgrade import *

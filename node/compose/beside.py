@@ -215,7 +215,7 @@ def _read_only(entry: ArchiveEntry) -> ArchiveEntry:
 
 
 def _has_secret(context: MountContext, name: str) -> bool:
-    return any(mount.name == name for launch in context.running for mount in launch.secrets)
+    return any(mount.name.startswith(name) for launch in context.running for mount in launch.secrets)  # Any revision.
 
 
 def _secret_name(stack: str, way: str, each: RelativeMount) -> str:

@@ -16,8 +16,9 @@ import msgspec
 
 from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.project import HASH, ComposeService, Project
-from node.model import ServiceConfig
+from node.model import STEADY_MS, ServiceConfig
 from node.state.resources.volumes import why_old_stops_first
+from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data
 from node.state.rules.published import PortSpec, wanted_ports
@@ -103,6 +104,8 @@ class PlanOptions:
 
     Only services that were created from compose files carry such a hash.
     """
+    is_release: bool = False
+    """Whether the steps form a release, whose upgrades by default monitor new containers and start them first."""
     is_atomic: bool = False
     """Whether the caller submits all steps as one atomic command.
 
@@ -226,7 +229,8 @@ def _plan_isolation(project: Project, stack: RunningStack, options: PlanOptions)
     if is_isolated and (outside := ", ".join(_outside_overlay(project))):
         entry.note = f"isolation does not cover {outside}: leave out `network_mode`"
     elif entry.differences:
-        entry.note = f"the files turn isolation {'on' if is_isolated else 'off'}, which a rollback does not undo"
+        entry.note = f"the files turn isolation {'on' if is_isolated else 'off'}"
+        entry.note += "" if options.is_release else ", which a rollback does not undo"
     elif project.isolates_new_stack and not is_isolated:
         entry.note = "the stack is not isolated, so its networks keep nothing apart: set `x-corral: {isolated: true}`"
     if entry.note and (options.command in ("up", "diff") or stack.is_isolated is None):
@@ -305,6 +309,8 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
         declared = planned.wanted
         _plan_changes(planned, running, _keep_unspecified(declared, running.service.config, project), options)
         planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(declared, planned.wanted))))
+    if options.is_release and planned.wanted is not None:
+        planned.wanted = _with_release_strategy(planned.wanted, running)
     state = "new" if running is None else running.state
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
     if options.confirm_upgrade and is_upgraded:
@@ -312,6 +318,13 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     if options.command in ("up", "start") and (running is None or (options.start_stopped and state in STOPPED)):
         planned.steps["start"] = f"it is {state}"
     return planned
+
+
+def _with_release_strategy(wanted: ComposeService, running: RunningService | None) -> ComposeService:
+    old, pace = (running.service if running else wanted).config, wanted.strategy
+    if not wanted.sets_order:
+        pace = replace(pace, start_first=can_start_first(wanted.config, launches_of(old.launch, old.sidekicks)))
+    return replace(wanted, strategy=replace(pace, monitor_ms=pace.monitor_ms or STEADY_MS, roll_back_after_ms=None))
 
 
 def _keep_unspecified(wanted: ComposeService, old: ServiceConfig, project: Project) -> ComposeService:

@@ -124,6 +124,8 @@ class ComposeService:
     """Whether the files omit domains, so that an existing service keeps its own."""
     keeps_vip: bool = field(default=False, compare=False)
     """Whether an existing service keeps its virtual IP setting (`has_vip`), because the files do not specify it."""
+    sets_order: bool = field(default=False, compare=False)
+    """Whether the files say if new containers start before the old ones stop."""
 
     @property
     def targets(self) -> set[str]:
@@ -241,6 +243,12 @@ def with_launches(project: Project, change: Callable[[ServiceConfig, LaunchConfi
             config = msgspec.structs.replace(config, launch=change(config, config.launch), sidekicks=sidekicks)
             services[name] = replace(each, config=config)
     return replace(project, services=services)
+
+
+def with_secret_names(launch: LaunchConfig, names: Mapping[str, str]) -> LaunchConfig:
+    """Return a launch config that mounts other secrets; `names` maps old names to new ones."""
+    mounts = (msgspec.structs.replace(each, name=names.get(each.name, each.name)) for each in launch.secrets)
+    return msgspec.structs.replace(launch, secrets=tuple(mounts))
 
 
 def selector_labels(config: ServiceConfig) -> dict[str, str]:

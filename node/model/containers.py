@@ -10,7 +10,7 @@ import msgspec
 
 from node.model.builds import ImageBuild
 from node.model.features import Since
-from node.model.health import EngineHealth, Health
+from node.model.health import EngineHealth, Health, HealthCheck
 from node.model.launch import LaunchConfig
 from node.model.row import StatefulRow
 
@@ -162,6 +162,15 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """The value of `seen.starts` in the last run that was healthy; recorded when the container stops being healthy."""
     waits_for: Annotated[int | None, Since(5)] = None
     """The id of a predecessor with an anonymous volume. While this is set, the container is created but not started."""
+    ready_port: Annotated[int | None, Since(5)] = None
+    """The port of a domain, until it has accepted a connection.  So long the container counts as initializing."""
+
+    @property
+    def health_check(self) -> HealthCheck | None:
+        """The check that hosts run against the container: that of its launch config, or else one of `ready_port`."""
+        if self.ready_port is None:
+            return self.launch.health_check
+        return HealthCheck(port=self.ready_port, interval=500, healthy_threshold=1)
 
     @property
     def starts_by_itself(self) -> bool:

@@ -1,4 +1,4 @@
-"""Rows of stacks and their services, and links between services.
+"""Rows of services, and links between services.
 
 A launch config says how to run a container. A slot is a container's position in its service, and a sidekick is a
 sidecar. A redeploy upgrades the services whose image tags have moved. Times are in epoch milliseconds.
@@ -12,45 +12,9 @@ from node.model.builds import ImageBuild
 from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
-from node.model.redeploys import Redeploy, RedeployRequest, Webhook
 from node.model.row import StatefulRow
 from node.model.traffic import BalancerConfig, Domain, ExternalTarget
 from node.model.upgrades import LaunchVersion, RollingRestart, ToServiceUpgrade, Upgrade, UsualPace
-
-
-class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What a stack was made from, if the API has read its compose files."""
-
-    external_id: str | None = None
-    variables: dict[str, str] = {}
-    """The API's `environment` map, used by compose files."""
-    docker_compose: str | None = None
-    rancher_compose: str | None = None
-    warnings: tuple[str, ...] = ()
-    """Warnings about settings in the files that are ignored, or that have an unexpected effect."""
-
-
-class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The client-set fields that a Stack row shares with the command that creates it."""
-
-    environment_id: int
-    name: str
-    description: str | None = None
-    is_isolated: Annotated[bool, Since(5)] = False
-    """Whether the stack's containers accept connections only from their peers (node.plan.host.isolation)."""
-
-
-class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A named group of services (the API's environment)."""
-
-    state: Literal["active", "removing", "removed"] = "active"
-    previous: StackFiles | None = None
-    """Its files before an upgrade that is neither finished nor rolled back."""
-    webhooks: tuple[Webhook, ...] = ()
-    redeploy: Redeploy | None = None
-    redeploy_request: RedeployRequest | None = None
-    """A requested redeploy that has not begun yet."""
-
 
 ServiceState = Literal[
     "inactive",

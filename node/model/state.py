@@ -28,7 +28,8 @@ from node.model.results import Result
 from node.model.row import Row
 from node.model.second_factors import SecondFactor
 from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCredential, Secret
-from node.model.services import Service, Stack
+from node.model.services import Service
+from node.model.stacks import Stack
 from node.model.volume_backups import BackupRepository, VolumeTask
 from protocol.ids import NodeId
 

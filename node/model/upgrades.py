@@ -12,6 +12,9 @@ import msgspec
 from node.model.builds import ImageBuild
 from node.model.launch import LaunchConfig, Sidekick
 
+STEADY_MS = 2000
+"""How long a new container must keep running before a release relies on it."""
+
 
 class LaunchVersion(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """A launch config that a service has or had, with its sidekicks."""

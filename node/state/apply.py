@@ -51,6 +51,7 @@ from node.state.tables import (
     purge as purge,
     redeploys as redeploys,
     registries as registries,
+    releases as releases,
     second_factors as second_factors,
     secret_files as secret_files,
     self_upgrade as self_upgrade,
@@ -86,7 +87,7 @@ The leader's planner keeps each purge small by itself, and a lost host must alwa
 
 _SWEEPING = (
     c.ChangeStackUpgrade, c.RemoveEnvironment, c.RemoveSecret, c.RemoveStack, c.UpdateSecret, c.UpgradeStack,
-    c.UpgradeToService,
+    c.UpgradeToService, c.DeployRelease, c.AdvanceRelease,
 )  # fmt: skip
 
 S = TypeVar("S", bound=State | None, covariant=True)

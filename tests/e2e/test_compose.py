@@ -41,7 +41,7 @@ def compose(cluster: Cluster, words: str, *variables: str, check: bool = True) -
 def blog(cluster: Cluster) -> Iterator[Cluster]:
     yield cluster
     cluster.node("h1", "stack", "rm", "blog", "--yes")
-    cluster.node("h1", "secret", "rm", "blog_token", "--yes")
+    cluster.node("h1", "secret", "rm", "blog_token", "blog_token.r2", "--yes")
 
 
 def test_file_runs_gets_a_new_secret_and_comes_back_from_a_bad_upgrade(blog: Cluster) -> None:
@@ -54,8 +54,10 @@ def test_file_runs_gets_a_new_secret_and_comes_back_from_a_bad_upgrade(blog: Clu
     assert failed.returncode == 1
     assert all(each in failed.stderr for each in ("service web does not keep running", "boom", "--rollback"))
     compose(blog, "up -d --rollback")
+    assert blog.find("blog_web_1")["id"] == before
     compose(blog, "diff")
     assert compose(blog, "diff", "TOKEN=second\n", check=False).stdout == "~ secret blog_token: update\n"
     compose(blog, "up -d", "TOKEN=second\n")
     assert "| second" in compose(blog, "logs web").stdout
-    assert blog.find("blog_web_1")["id"] == before
+    compose(blog, "up -d --rollback")
+    assert "| first" in compose(blog, "logs web").stdout

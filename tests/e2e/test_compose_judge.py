@@ -20,7 +20,7 @@ from tests.labs import install_docker_compose, own_lab
 
 pytestmark = pytest.mark.tier(4)
 
-CORRAL_UP = "up -d --upgrade --confirm-upgrade"
+CORRAL_UP = "up -d"
 HOSTS, JUDGE_HOST = ("h1", "h2", "h3"), "h4"
 PARALLEL_RUNS = 6
 PROBE = r"""
@@ -52,7 +52,13 @@ class ComposeRunner:
     def play(self, name: str) -> Views:
         views: Views = {}
         up, folder = f"{self.up} --remove-orphans", f"/srv/{self.hosts[0]}/{name}"
-        for step, command in {"up": up, "change": up, "down": "down", "again": up, "purge": self.purge}.items():
+        for step, command in {
+            "up": up,
+            "change": up,
+            "down": self.purge.replace(" -v", ""),
+            "again": up,
+            "purge": self.purge,
+        }.items():
             if step in ("up", "change"):
                 self._write(name, folder, "1" if step == "up" else "2")
             self.lab.exec(JUDGE_HOST, ["sh", "-c", f"cd {folder}; {self.program} {command}"], timeout=200)

@@ -29,7 +29,7 @@ MEMBERS = {
         "node.commands.services",
         "CreateStack",
     ): f'colour: Annotated[str, Since({LEVEL})] = ""\n    unmarked: bool = False',
-    ("node.model.services", "Stack"): 'colour: str = ""',
+    ("node.model.stacks", "Stack"): 'colour: str = ""',
     ("protocol.messages", "Kind"): "GREET = 99",
 }
 """(Module, class) → what is new in it."""

@@ -181,6 +181,9 @@ def _redeploys(state: State) -> Choices:
         yield c.AddWebhook, {"id": row.id}
         yield c.RedeployStack, {"id": row.id}
         yield c.AdvanceRedeploy, {"id": row.id, "number": next_number(row)}
+        yield c.DeployRelease, {"id": row.id, "key": "k"}
+        if release := row.open_release:
+            yield c.AdvanceRelease, {"id": row.id, "number": release.number}
         for webhook in row.webhooks:
             yield c.RemoveWebhook, {"id": row.id, "key": webhook.key}
 

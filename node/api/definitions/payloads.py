@@ -3,10 +3,13 @@
 They have no collections.  Fields of such types are validated with these definitions.
 """
 
+from msgspec.structs import replace
+
 from node.api.definitions.common import LABEL_CHARS
 from node.api.definitions.definition import Definition, Field, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.launch import LAUNCH_CONFIG
+from node.api.definitions.releases import RELEASE_KEY
 from node.state.units import MAX_SIDEKICKS
 
 
@@ -144,6 +147,7 @@ _STACKS = (
         ),
         externalId=define("string", CREATE),
         rancherCompose=define("string", CREATE, is_private=True),
+        releaseKey=replace(RELEASE_KEY, description="makes it a release with this key, which needs no confirmation"),
     ),
     _input_type(
         "servicesPortRange",

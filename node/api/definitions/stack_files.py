@@ -38,11 +38,10 @@ from node.http.server.errors import ApiError
 from node.model import Container, Service, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
 from node.state.resources.volumes import anonymous_paths
-from node.state.rules.published import wanted_ports
+from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
-from node.state.units import launches_of
 
 if TYPE_CHECKING:
     from node.compose.plan import PlanEntry, PlanError
@@ -53,19 +52,6 @@ MAX_SERVICES = 200
 """Most services in a stack's compose files."""
 MAX_VALUES = 20_000
 """Most YAML values in a stack's compose files."""
-MAX_PORT_SEARCHES = 20
-"""Most searches for free host ports that the services of one stack may require; each search covers all hosts.
-
-A service needs one search for each host address to which it binds ports, and one more if it lets the cluster choose a
-public port without naming an address.
-"""
-MAX_RULES = 500
-"""Most routing rules of all load balancers in a stack."""
-MAX_DEPENDENCY_STEPS = 40_000
-"""The largest allowed product of a stack's number of services and its total number of dependencies.
-
-This bounds the check for dependency cycles, which may follow all dependencies once for each service.
-"""
 
 _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",), "route": ROUTING}
 
@@ -98,7 +84,13 @@ def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
 
 
 def _plan(
-    stack: Stack | CreateStack, files: StackFiles, secrets: StackSecrets, rows: Sequence[Service], start: bool
+    stack: Stack | CreateStack,
+    files: StackFiles,
+    secrets: StackSecrets,
+    rows: Sequence[Service],
+    start: bool,
+    *,
+    is_release: bool = False,
 ) -> "_Plan":
     """Return the project, the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
@@ -116,7 +108,9 @@ def _plan(
         paths = anonymous_paths(with_data.get(row.id, ()))
         running[row.name.lower()] = RunningService(to_compose_service(state, row), row.state, actions, paths)
     command: Literal["up", "create"] = "up" if start else "create"
-    options = PlanOptions(command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True)
+    options = PlanOptions(
+        command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True, is_release=is_release
+    )
     own = (each for each in state.certificates.values() if each.environment_id == stack.environment_id)
     certificates = {each.name: each.id for each in own if each.removed is None}
     try:
@@ -170,19 +164,14 @@ def _resolve_balancer(service: ComposeService, state: State, certificates: Mappi
 
 
 def _find_excess(services: Collection[ComposeService]) -> str | None:
-    if sum(map(_port_searches, services)) > MAX_PORT_SEARCHES:
+    if sum(count_port_searches(each.config) for each in services) > MAX_PORT_SEARCHES:
         return f"more than {MAX_PORT_SEARCHES} services have ports with an address or without a public side"
-    if sum(len(each.routes.rules) + sum(len(one.ports) for one in each.links) for each in services) > MAX_RULES:
-        return f"the load balancers have more than {MAX_RULES} rules"
+    if sum(len(each.routes.rules) + sum(len(one.ports) for one in each.links) for each in services) > MAX_ROUTES:
+        return f"the load balancers have more than {MAX_ROUTES} rules"
     dependencies = sum(len(each.config.depends_on) for each in services)
     if dependencies * len(services) > MAX_DEPENDENCY_STEPS:
         return f"{len(services)} services with {dependencies} dependencies are too many for one request"
     return None
-
-
-def _port_searches(service: ComposeService) -> int:
-    ports = [wanted_ports(each) for each in launches_of(service.config.launch, service.config.sidekicks)]
-    return sum(len({port.bind for port in own if port.bind or port.public is None}) for own in ports)
 
 
 async def with_services(call: Call, command: CreateStack, data: Input) -> CreateStack:
@@ -203,10 +192,11 @@ async def with_services(call: Call, command: CreateStack, data: Input) -> Create
     return msgspec.structs.replace(command, services=services, links=links, routes=routes, warnings=warnings)
 
 
-async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
+async def upgrade_by_files(call: Call, row: Stack, data: Input, *, is_release: bool) -> UpgradeStack:
     """Return the command that upgrades a stack to its new compose files.
 
-    Files and variables that the request omits keep their stored values.
+    Files and variables that the request omits keep their stored values. `is_release` selects the default upgrade
+    strategy of releases.
     """
     files = StackFiles(
         docker_compose=data.get("dockerCompose", row.docker_compose),
@@ -217,7 +207,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
     rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in REMOVAL_STATES]
     secrets = StackSecrets(call, row.environment_id, row.name, row.id)
     files = msgspec.structs.replace(files, variables=await secrets.extract_passwords(files, row.variables))
-    project, plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, start=True))
+    project, plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, True, is_release=is_release))
     await off_loop(lambda: _check_reused_inputs(row, data, rows, plan))
     return UpgradeStack(
         id=row.id,

@@ -13,7 +13,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Values, define
-from node.commands import AnyCommand, CreateStack, UpgradeStack
+from node.commands import AnyCommand, CreateStack, DeployRelease, UpgradeStack
 from node.compose.project import to_compose_service
 from node.http.server.errors import ApiError
 from node.model import Change, Done, Refused, RefusedError, Service, Stack, State
@@ -112,6 +112,10 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
     Raises RefusedError if the command would be refused, and ApiError 412 if the request's `ifPlan` is not the plan's
     digest.
     """
+    if isinstance(command, DeployRelease) and command.upgrade is not None:
+        command = msgspec.structs.replace(
+            command.upgrade, is_restricted=command.is_restricted, confinement=command.confinement
+        )
     if not isinstance(command, CreateStack | UpgradeStack):
         raise plan_unsupported_error()
     after, done, changes = await _try_on_copy(call.state, command, call.now)

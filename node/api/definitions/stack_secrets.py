@@ -7,17 +7,16 @@ an answer.  docs/catalog.md, "Passwords among the answers", has the rules.
 import hashlib
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace as with_fields
+from dataclasses import dataclass, field
 from itertools import count
 
 import trio
-from msgspec.structs import replace
 
 from node.api.calls.call import Call
 from node.commands import StackSecret
-from node.compose.project import RANCHER_FILE, ComposeFiles, ComposeService, Project
+from node.compose.project import RANCHER_FILE, ComposeFiles, Project, with_launches, with_secret_names
 from node.http.server.errors import ApiError
-from node.model import LaunchConfig, Secret, ServiceConfig, StackFiles
+from node.model import Secret, ServiceConfig, StackFiles
 from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
 from node.runtime.checkpoints import off_loop
@@ -145,8 +144,7 @@ class StackSecrets:
         Each secret's name contains a hash of its content, so changing a config upgrades the services that use it.
         """
         names = {name: self._name_config(name, text) for name, text in project.secrets.items() if text is not None}
-        services = {name: _renamed(each, names) for name, each in project.services.items()} if names else None
-        return with_fields(project, services=services or project.services)
+        return with_launches(project, lambda service, launch: with_secret_names(launch, names)) if names else project
 
     def _name_config(self, name: str, content: bytes) -> str:
         """Return the secret name for a config.  A secret is reused only if this stack made it and it is unchanged."""
@@ -173,14 +171,3 @@ class StackSecrets:
 def _digest(content: bytes) -> str:
     """Return a short hash, for use only on what the stack's files and variables show anyway."""
     return hashlib.sha256(content).hexdigest()[:16]
-
-
-def _renamed(service: ComposeService, names: Mapping[str, str]) -> ComposeService:
-    def renamed(launch: LaunchConfig) -> LaunchConfig:
-        return replace(
-            launch, secrets=tuple(replace(one, name=names.get(one.name, one.name)) for one in launch.secrets)
-        )
-
-    config = service.config
-    sidekicks = tuple(replace(each, launch=renamed(each.launch)) for each in config.sidekicks)
-    return with_fields(service, config=replace(config, launch=renamed(config.launch), sidekicks=sidekicks))

@@ -23,6 +23,7 @@ from node.api.definitions.composing import COMPOSE_ARCHIVE, EXPORT_CONFIG
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.logs import LOG_FILE, STACK_LOG_ACTION
+from node.api.definitions.releases import ReleaseRow, can_release, deploy, release_summary, restore
 from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
 from node.api.derived.conditions import CONDITION, Condition, describe_troubles, service_condition, stack_condition
@@ -33,10 +34,12 @@ from node.commands import (
     ChangeStackUpgrade,
     CreateStack,
     DeactivateService,
+    DeployRelease,
     RedeployStack,
     RemoveStack,
     UpdateStack,
     UpgradeMove,
+    UpgradeStack,
 )
 from node.http.server.errors import ApiError
 from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
@@ -77,6 +80,7 @@ def _values(call: Call, row: Stack) -> Values:
         "previousExternalId": row.previous and row.previous.external_id,
         "rancherCompose": row.rancher_compose,
         "redeploy": redeploy_values(row),
+        "release": release_summary(row.releases[-1]) if row.releases else None,
         "warnings": list(row.warnings),
     }
 
@@ -137,7 +141,12 @@ def _is_isolated_by_default(call: Call, data: Input) -> bool:
 
 
 def _upgrade(call: Call, row: Stack, data: Input) -> Deferred:
-    return lambda access: upgrade_by_files(call, row, data)
+    async def build(access: object) -> UpgradeStack | DeployRelease:
+        key = data.get("releaseKey")
+        upgrade = await upgrade_by_files(call, row, data, is_release=bool(key))
+        return DeployRelease(id=row.id, key=key, upgrade=upgrade) if key else upgrade
+
+    return build
 
 
 def _update(call: Call, row: Stack, data: Input) -> UpdateStack:
@@ -185,6 +194,7 @@ _FIELDS = {
     "previousExternalId": define("string", NULLABLE, is_filter=False),
     "rancherCompose": define("string", CREATE, is_filter=False, is_private=True),
     "redeploy": define("redeploy", NULLABLE, description="the progress of the latest redeploy; null if there was none"),
+    "release": define("releaseSummary", NULLABLE, description="the latest release; null if there was none"),
     "startOnCreate": define("boolean", CREATE | NULLABLE, is_filter=False),
     "warnings": define(
         "array[string]",
@@ -212,6 +222,9 @@ STACK = Definition(
     fields=_FIELDS,
     links=(
         Relationship("account", "project", account_of),
+        Relationship(
+            "releases", "release", lambda call, row: [ReleaseRow(row, each) for each in row.releases], many=True
+        ),
         Relationship("services", "service", _services, many=True, reference="environmentId"),
     ),
     files=(COMPOSE_ARCHIVE, LOG_FILE),
@@ -233,6 +246,23 @@ STACK = Definition(
             OPEN_UPGRADE_STATES | {"active", "rolling-back", "finishing-upgrade"},
             output="environment",
             command=lambda call, row, data: RedeployStack(id=row.id),
+        ),
+        Action(
+            "release",
+            _LIVE_STATES,
+            input="releaseInput",
+            output="environment",
+            command=deploy,
+            has_steps=True,
+            when=can_release,
+        ),
+        Action(
+            "restorerelease",
+            _LIVE_STATES,
+            input="restoreReleaseInput",
+            output="environment",
+            command=restore,
+            when=lambda call, row: bool(row.releases),
         ),
         _upgrade_action("finishupgrade", "upgraded", "canceled-upgrade"),
         _upgrade_action("cancelupgrade", "upgrading"),

@@ -235,11 +235,21 @@ def plan_action(
         detail = f"{action.name} is possible on some {definition.plural} in state {states}; this one is {state}"
         raise ApiError("Conflict", detail)
     wanted = _action_input(call, definition, action, data)
+    if action.has_steps:
+        wanted["steps"] = (_plan_step(call, each) for each in wanted.get("steps") or ())
     if action.command is not None:
         return Submission(action.command(call, row, wanted), definition, row, action.status, {})
     if action.access is not None:
         return render(call, BY_ID[action.output or ""], action.access(call, row, wanted))
     return Operation(action, wanted, definition, row)
+
+
+def _plan_step(call: Call, step: Input) -> object:
+    """Return the command of one step, or None if it has none.  The audit entry of the whole request covers it."""
+    if not isinstance(body := step.get("input") or {}, dict):
+        raise ApiError("InvalidFormat", "the input of a step is an object", field="input")
+    planned = plan_action(call, lambda *_: None, BY_ID["service"], step["serviceId"], step["action"], body)
+    return planned.command if isinstance(planned, Submission) else None
 
 
 def _check_may_act(call: Call, definition: Definition, action: Action, row: Any) -> None:

@@ -1,1 +1,1 @@
-"""Redeploys: pulls the tags of a stack again, and upgrades the services whose images have changed."""
+"""Carries out releases and their rollbacks, and redeploys, which release the newest images of a stack's tags."""

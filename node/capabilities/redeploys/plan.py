@@ -1,19 +1,33 @@
 """Plans a stack's redeploy: pull its image tags again, then upgrade the services whose images have changed.
 
-Pure. It uses the ordinary commands for pulls and upgrades. An upgrade is left unconfirmed, so that it can be rolled
-back until a later redeploy finds a newer image.
+Pure. The upgrades are one release. Below feature level 5, and in a stack that is too large for releases, services are
+upgraded one by one instead, and each upgrade stays unconfirmed until a later redeploy finds a newer image.
 """
 
 from collections.abc import Iterator, Sequence
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
-from node.commands import AdvanceRedeploy, CreatePullTask, FinishUpgrade, UpgradeService
-from node.model import ImageBuild, PullTask, Redeploy, RedeployStatus, RedeployStep, Service, Stack, State, UsualPace
+from node.commands import AdvanceRedeploy, CreatePullTask, DeployRelease, FinishUpgrade, UpgradeService
+from node.model import (
+    ImageBuild,
+    PullTask,
+    Redeploy,
+    RedeployStatus,
+    RedeployStep,
+    Release,
+    Service,
+    Stack,
+    State,
+    UsualPace,
+)
+from node.state.rules.clashes import can_start_first
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.tables.redeploys import next_number
+from node.state.tables.releases import supports_releases
 
 MIN_GAP_MS = 3000
 """Least time between two redeploys of a stack, so that callers can flood neither the Raft log nor a registry."""
@@ -34,7 +48,7 @@ class RedeployMove(msgspec.Struct, frozen=True):
     """
 
     service: Service
-    command: CreatePullTask | FinishUpgrade | UpgradeService | None = None
+    command: CreatePullTask | DeployRelease | FinishUpgrade | UpgradeService | None = None
     step: RedeployStep | None = None
 
 
@@ -61,6 +75,8 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
     if now - redeploy.began > LONGEST_MS:
         return outcome(left[0], "failed", f"not done after {LONGEST_MS // 60_000} minutes: it is {left[0].state}")
     name = f"redeploy {redeploy.number} of {stack.uuid}"
+    if release := next((each for each in stack.releases if each.key == name), None):
+        return _outcome_in(release, left[0])
     own = (row for row in state.pull_tasks.values() if row.environment_id == stack.environment_id)
     # Names can be forged.
     pulls = {row.image: row for row in own if row.name == name and row.created >= redeploy.began}
@@ -69,7 +85,35 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
             pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
             return RedeployMove(row, pull)
-    return next(filter(None, (_plan_service(row, redeploy, left, pulls) for row in left)), None)
+    if not supports_releases(state, len(services)):
+        return next(filter(None, (_plan_service(row, redeploy, left, pulls) for row in left)), None)
+    moves = [_plan_service(row, redeploy, (), pulls) for row in left]
+    return _as_release(stack, name, moves)
+
+
+def _as_release(stack: Stack, key: str, moves: Sequence[RedeployMove | None]) -> RedeployMove | None:
+    """Return the next move that is no upgrade, or else all upgrades as one release.  None in `moves` means waiting."""
+    known = [each for each in moves if each is not None]
+    if stack.open_release is not None:
+        return None
+    upgrades = []
+    for move in known:
+        if not isinstance(move.command, UpgradeService):
+            return move
+        # Only the release decides about a rollback, since it spares services that have started on their data.
+        pace = move.service.pace or UsualPace(start_first=can_start_first(move.service, ()))
+        upgrades.append(replace(move.command, roll_back_after_ms=None, start_first=pace.start_first))
+    if len(known) < len(moves):
+        return None
+    return RedeployMove(known[0].service, DeployRelease(id=stack.id, key=key, changes=tuple(upgrades)))
+
+
+def _outcome_in(release: Release, row: Service) -> RedeployMove | None:
+    if row.id not in release.watched:
+        return outcome(row, "unchanged")
+    if release.is_open or row.state == "finishing-upgrade":
+        return None
+    return outcome(row, "upgraded") if release.state == "succeeded" else outcome(row, "failed", release.message)
 
 
 def outcome(row: Service, status: RedeployStatus, message: str = "") -> RedeployMove:
@@ -115,6 +159,8 @@ def _plan_service(
     if row.state == "upgrading" and row.upgrade is not None and row.upgrade.roll_back_after_ms is not None:
         # An earlier leader may have begun it.
         return RedeployMove(row, step=RedeployStep(name=row.name, status="upgrading", stamp=row.upgrade.previous_stamp))
+    if row.state == "upgrading" and row.failing_since is not None and row.mended_at is None:
+        return outcome(row, "failed", f"it has this image already, and does not serve: {row.message}")
     return outcome(row, "unchanged", "" if _tags_of(row) else "it runs no tag of a registry")
 
 

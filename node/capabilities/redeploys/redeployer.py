@@ -1,12 +1,13 @@
-"""Executes redeploys (pull a stack's tags again, upgrade what changed) while this node is the leader.
+"""Carries out releases and redeploys (pull a stack's tags again, release what changed) while this node is the leader.
 
-node.capabilities.redeploys.plan decides each step. Commands are submitted one at a time with the requester's
-permissions, so that a refusal becomes the service's outcome.
+The modules `releases` and `plan` decide each step. Commands are submitted one at a time with the requester's
+permissions, so that a refusal becomes the outcome.
 """
 
 import uuid
+from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 from random import Random
 
@@ -14,25 +15,35 @@ import trio
 from msgspec.structs import replace
 
 from node.capabilities.redeploys.plan import RedeployMove, has_redeploy, outcome, plan_redeploy
-from node.commands import AdvanceRedeploy
-from node.model import RefusedError, Stack
+from node.capabilities.redeploys.releases import ReleaseStep, give_up, plan_release
+from node.capabilities.redeploys.rollbacks import StackView
+from node.commands import AdvanceRedeploy, SingleCommand
+from node.model import Container, RedeployRequest, RefusedError, Release, Stack
 from node.parts import Part
+from node.peers.stream_ends import StreamClosed, StreamEnd
+from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
+from node.peers.streams import StreamFailed
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
+from node.state.tables.releases import MAX_LOG_LINE, MAX_LOG_LINES
 
 BUSY_POLL_INTERVAL = 0.25
 IDLE_INTERVAL = 60.0
+LOG_TIMEOUT = 3.0
+"""Seconds by which reading the log of a failed container may delay the rollback."""
 
 
 @dataclass(slots=True, eq=False)
 class Redeployer:
-    """Background task that advances all requested and running redeploys."""
+    """Background task that advances all open releases, and all requested and running redeploys."""
 
     replica: Replica
     leads: Callable[[], bool]
     """Returns whether this node is the Raft leader."""
     now_ms: Callable[[], int]
     rng: Random
+    open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]] | None = None
+    """Opens a stream to the host with the given id.  Without it, failed releases have no log."""
     wakeup: Wakeup = field(default_factory=Wakeup)
 
     @property
@@ -44,12 +55,50 @@ class Redeployer:
         """Advance each stack's redeploy by one action per round, until cancelled."""
         task_status.started()
         while True:
-            busy = [row.id for row in self.replica.state.stacks.values() if has_redeploy(row)]
+            busy = [row.id for row in self.replica.state.stacks.values() if _is_busy(row)]
             for stack_id in busy if self.leads() and not self.replica.state.cluster.is_paused else ():
                 with suppress(RefusedError, Unavailable):
+                    await self._advance_release(stack_id)
                     await self._step(stack_id)
                 await trio.lowlevel.checkpoint()
             await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if busy else IDLE_INTERVAL)
+
+    def _plan_release(self, stack_id: int) -> tuple[Release, ReleaseStep] | None:
+        state = self.replica.state
+        stack = state.stacks.get(stack_id)
+        if stack is None or (release := stack.open_release) is None:
+            return None
+        step = plan_release(StackView(state, stack), release, self.now_ms())
+        return step and (release, step)
+
+    async def _advance_release(self, stack_id: int) -> None:
+        if (planned := self._plan_release(stack_id)) is None:
+            return
+        release, (command, culprit) = planned
+        log = () if culprit is None else await self._read_log(culprit)
+        if culprit is not None and self._plan_release(stack_id) != planned:
+            return  # A service may have started on its data meanwhile.
+        try:
+            await self.replica.submit(_on_behalf(replace(command, log=log), release))
+        except RefusedError as refusal:
+            if self._plan_release(stack_id) == planned:
+                await self.replica.submit(give_up(replace(command, log=log), str(refusal)))
+        self.wakeup.set()
+
+    async def _read_log(self, row: Container) -> tuple[str, ...]:
+        """Return the last lines of a container's log; none if it has passwords in its settings, which it may quote."""
+        if self.open_stream is None or row.host_id is None or row.launch.secret_references:
+            return ()
+        lines = deque[str](maxlen=MAX_LOG_LINES)
+        try:
+            with trio.move_on_after(LOG_TIMEOUT):
+                async with self.open_stream(row.host_id, ReadLog(row.id, False, MAX_LOG_LINES)) as stream:
+                    while not isinstance(message := await stream.receive(), Ended):
+                        found = message.lines if isinstance(message, Lines) else ()
+                        lines.extend(each.line[:MAX_LOG_LINE].decode(errors="replace") for each in found)
+        except* (StreamClosed, StreamFailed):
+            pass
+        return tuple(lines)
 
     async def _step(self, stack_id: int) -> None:
         state = self.replica.state
@@ -65,10 +114,17 @@ class Redeployer:
         assert redeploy is not None
         try:
             if move.command is not None:
-                limited = replace(move.command, is_restricted=redeploy.is_confined, confinement=redeploy.confinement)
-                await self.replica.submit(replace(limited, who=redeploy.who))
+                await self.replica.submit(_on_behalf(move.command, redeploy))
         except RefusedError as refusal:
             move = outcome(move.service, "failed", str(refusal))
         if move.step is not None:
             note = AdvanceRedeploy(id=stack.id, number=redeploy.number, service_id=move.service.id, step=move.step)
             await self.replica.submit(note)
+
+
+def _is_busy(stack: Stack) -> bool:
+    return has_redeploy(stack) or (stack.state == "active" and stack.open_release is not None)
+
+
+def _on_behalf(command: SingleCommand, requester: RedeployRequest) -> SingleCommand:
+    return replace(command, who=requester.who, is_restricted=requester.is_confined, confinement=requester.confinement)

@@ -12,6 +12,7 @@ from node.cli.compose.report import Report, render_planned
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError, Interrupted
 from node.cli.output import clean
+from node.cli.releasing import follow_release
 from node.cli.session import ApiSession
 from node.cli.waiting import outcome_verb
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
@@ -32,6 +33,8 @@ class TemplateLaunch:
     answers: Mapping[str, str]
     stack_id: str | None = None
     """The id of the stack to upgrade; None creates a new one."""
+    release_key: str | None = None
+    """The key of the release that an upgrade becomes; None if the stack cannot have releases."""
 
     def send(self, **params: str) -> Json:
         """Ask the API to create or upgrade the stack, and return its response.
@@ -44,7 +47,7 @@ class TemplateLaunch:
         if self.stack_id is None:
             body |= {"name": self.name, "startOnCreate": True}
         else:
-            params["action"] = "upgrade"
+            params["action"], body["releaseKey"] = "upgrade", self.release_key
         try:
             return self.session.client.post(self.session.path("stack", self.stack_id), body, params=params)
         except ApiFailure as failure:
@@ -72,7 +75,7 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
 
     `yes` skips the confirmation. Without a terminal it is skipped too, unless a service has privileges on its host:
     then `yes` is required. `dry_run` stops after the plan. `finish` also removes the old containers, which an upgrade
-    otherwise keeps for a rollback.
+    that is no release otherwise keeps for a rollback.
     """
     session, plan = launch.session, launch.send(dryRun="true")
     plan["warnings"] = [*launch.version["warnings"], *plan["warnings"]]
@@ -89,8 +92,11 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
     try:
         row = launch.send(ifPlan=plan["digest"])
         names = [each["name"] for each in plan["services"] if each["change"] in ("add", "upgrade", "update")]
-        _wait(launch, names, "Started")
-        if finish:
+        if launch.release_key is not None:
+            follow_release(session, row, launch.release_key)
+        else:
+            _wait(launch, names, "Started")
+        if finish and launch.release_key is None:
             session.act("stack", row["id"], "finishupgrade")
             _wait(launch, names, "Finished")
         domains = session.list("domain", environmentId=row["id"])
@@ -149,7 +155,9 @@ def _print_result(launch: TemplateLaunch, row: Json, done: str) -> None:
     session.printer.one(row | {"passwords": launch.passwords}, "\n".join(lines))
     for line in () if session.settings.json else _password_lines(launch):
         print(line, file=sys.stderr if session.settings.quiet else sys.stdout)
-    if row["state"] == "upgraded":
+    if launch.release_key is not None:
+        session.note(f"`node catalog upgrade {launch.name} --rollback` goes back to what served before")
+    elif row["state"] == "upgraded":
         session.note(f"next: `node catalog upgrade {launch.name} --finish` removes the old containers")
         session.note(f"  or: `node catalog upgrade {launch.name} --rollback` brings them back")
 

@@ -5,6 +5,7 @@ Templates are untrusted input, so their text is sanitized before it is printed. 
 
 import shlex
 import sys
+import uuid
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
@@ -13,6 +14,7 @@ from urllib.parse import quote
 import click
 
 from node.cli.commands.catalog_check import check
+from node.cli.commands.releases import roll_back_stacks
 from node.cli.commands.upgrades import run_upgrade_step
 from node.cli.completing import complete_names
 from node.cli.confirming import count, yes_option
@@ -335,7 +337,7 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
     "upgrade",
     examples=(
         "node catalog upgrade blog",
-        "node catalog upgrade blog --version 7.1 --set WORKERS=4 --yes --finish",
+        "node catalog upgrade blog --version 7.1 --set WORKERS=4 --yes",
         "node catalog upgrade blog --rollback",
     ),
 )
@@ -343,8 +345,8 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
 @click.option(
     "--version", "wanted", metavar="VERSION", help="Template version; default: the latest of the stack's major version."
 )
-@click.option("--finish", is_flag=True, help="Remove the old containers. Alone, this finishes a pending upgrade.")
-@click.option("--rollback", is_flag=True, help="Only roll back to the old containers and answers.")
+@click.option("--finish", is_flag=True, hidden=True, help="Finish an upgrade that is no release.")
+@click.option("--rollback", is_flag=True, help="Only go back to the version and answers that served last.")
 @click.option(
     "--trust-stack-variables",
     "trusts",
@@ -356,8 +358,8 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
 def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool, rollback: bool, **given: Any) -> None:
     """Upgrade a stack to a later version of its template.
 
-    Only new questions are asked; the other answers stay, unless options change them.  The old containers are kept until
-    --finish, so that --rollback can start them again.
+    Only new questions are asked; the other answers stay, unless options change them.  The upgrade is a release,
+    which the cluster rolls back if it fails.
     """
     from node.cli.catalog.asking import complete_answers, given_answers, questions_in
     from node.cli.catalog.launching import TemplateLaunch, deploy_template
@@ -368,8 +370,11 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
         raise click.UsageError("--rollback goes with no other change, and --finish not with --no-wait")
     found = session.find("stack", stack)
     name, saved_answers = found.names[0], found.row.get("environment") or {}
-    if rollback or (finish and not changes and found.row["state"] != "active"):
-        run_upgrade_step(session, "stack", "rollback" if rollback else "finish", [stack], yes=yes)
+    if rollback:
+        roll_back_stacks(session, [stack], None, yes=yes)
+        return
+    if finish and not changes and found.row["state"] != "active":
+        run_upgrade_step(session, "stack", "finish", [stack], yes=yes)
         return
     if (version := _next_version(session, found, wanted, may_stay=any(given.values()))) is None:
         session.printer.one(
@@ -380,7 +385,10 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
     answers = given_answers(version, **given)
     asked = [each for each in questions_in(version) if each.variable in answers or each.variable not in saved_answers]
     answers = (saved_answers if trusts else {}) | complete_answers(asked, answers, yes=yes)
-    deploy_template(TemplateLaunch(session, name, version, answers, found.id), yes=yes, dry_run=dry_run, finish=finish)
+    key = str(uuid.uuid4()) if "release" in found.row["actions"] else None
+    deploy_template(
+        TemplateLaunch(session, name, version, answers, found.id, key), yes=yes, dry_run=dry_run, finish=finish
+    )
 
 
 command.add_command(check)

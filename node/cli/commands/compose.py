@@ -24,6 +24,7 @@ from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, 
 from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.loading import load_with_stack
 from node.cli.compose.report import Report, render_planned
+from node.cli.compose.revisions import with_revisions
 from node.cli.compose.stack import has_containers
 from node.cli.confirming import abandon_option, warn_of_anonymous_volumes
 from node.cli.errors import FAILED, USAGE, CliError
@@ -32,6 +33,7 @@ from node.cli.lazy import CONTEXT_SETTINGS, CliGroup
 from node.cli.names import REMOVED_STATES, candidates_of
 from node.cli.options import connection_options, list_options, progress_options
 from node.cli.output import clean
+from node.cli.releasing import describe_release, restore_release, rolls_back_by_release
 from node.cli.session import ApiSession, is_coloured, pass_session
 from node.compose.plan import PlanEntry, PlanOptions
 from node.compose.syntax import render_yaml
@@ -94,7 +96,7 @@ _detach = click.option(
     examples=(
         "node compose up -d",
         "node compose -p shop -f compose.yaml -f production.yaml diff",
-        "node compose up -d --upgrade",
+        "node compose up -d --build",
         "node compose up -d --rollback",
     ),
 )
@@ -132,10 +134,12 @@ def _load_deployment(
     warns: bool = False,
     deploys: bool = False,
     where: HostPinning = KEEP_PINNING,
+    releases: bool = False,
 ) -> Deployment:
     """Read the files and look the stack up; only commands that use the settings of services print warnings.
 
-    A command `deploys` if it sends those settings to the cluster.
+    A command `deploys` if it sends those settings to the cluster. It `releases` if it does so as a release, files
+    of version 1 aside.
     """
     options: FileOptions = click.get_current_context().obj
     project, stack, report = load_with_stack(session, options, named)
@@ -149,6 +153,7 @@ def _load_deployment(
         report.warn(warning)
     if warns:
         project = adapt_to_cluster(project, stack, report, where)
+        project = with_revisions(project, stack, is_release=releases and not project.is_legacy)
     return Deployment(project, stack, report)
 
 
@@ -164,7 +169,7 @@ def _warn_of_unapplied(deployment: Deployment, plan: Sequence[PlanEntry], *flags
     """Warn of services that still differ from the files. This comes last, where it is not overlooked."""
     if names := [each.name for each in plan if each.warning]:
         options: FileOptions = click.get_current_context().obj
-        again = options.command("up", "-d", "--upgrade", *flags, *names)
+        again = options.command("up", "-d", *["--upgrade"] * deployment.project.is_legacy, *flags, *names)
         deployment.report.warn(
             f"The changes of {', '.join(names)} are not applied: `diff` shows them, `{again}` applies them"
         )
@@ -200,27 +205,43 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
     return bool(shown)
 
 
+def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool) -> PlanOptions:
+    """Validate the options of `up`.  It makes a release unless one of them asks for a step of a two-step upgrade."""
+    is_release = not any(given[name] for name in ("upgrade", "force_upgrade", "confirm_upgrade", "rollback"))
+    given["force_upgrade"] |= given.pop("force_recreate")
+    given["upgrade"] |= builds
+    options = PlanOptions(interval_ms=given.pop("interval"), is_release=is_release, **given)
+    if options.rollback and (options.confirm_upgrade or options.prune or builds):
+        raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
+    if options.rollback and adopts:
+        raise click.UsageError("--rollback does not go with --adopt")
+    return options
+
+
 @command.command(
     "up",
     examples=(
         "node compose up -d",
-        "node compose up --upgrade --prune --plan",
-        "node compose up -d --upgrade --pull web",
-        "node compose up -d --upgrade --no-deps web",
+        "node compose up -d --build",
+        "node compose up --remove-orphans --plan",
+        "node compose up -d --pull --no-deps web",
+        "node compose up -d --upgrade",
         "node compose up -d --confirm-upgrade",
         "node compose up -d --on h2",
     ),
 )
 @_services
 @_detach
-@click.option("--pull", "-p", is_flag=True, help="Pull the images first; with --upgrade a new digest is a change.")
-@click.option("--upgrade", "-u", "--recreate", is_flag=True, help="Upgrade services that differ from the files.")
-@click.option("--force-upgrade", "--force-recreate", is_flag=True, help="Upgrade services even if they do not differ.")
+@click.option("--pull", "-p", is_flag=True, help="Pull the images first; a new digest is a change.")
+@click.option("--upgrade", "-u", "--recreate", is_flag=True, help="Upgrade in two steps, and keep the old containers.")
+@click.option("--force-upgrade", is_flag=True, help="As --upgrade, even for services that do not differ.")
+@click.option("--force-recreate", is_flag=True, help="Replace the containers even of services that do not differ.")
 @abandon_option
 @click.option(
     "--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades, which rules out a rollback."
 )
-@click.option("--rollback", "-r", is_flag=True, help="Only roll back to the old containers.")
+@click.option("--rollback", "-r", is_flag=True, help="Only go back to what served last.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before a rollback runs an earlier image on data.")
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
 @click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
 @click.option(
@@ -233,28 +254,40 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
 @_batch_options(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
-@click.option("--build", is_flag=True, help="Build the images first, and go on as with --upgrade.")
+@click.option("--build", is_flag=True, help="Build the images first.")
 @_shared_options
 @pass_session
 def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
-    """Create and start services, and follow their logs.
+    """Make the stack match the files, wait until it serves, and follow the logs.
 
-    Services that exist get new containers only with --upgrade.  The old ones are kept until --confirm-upgrade, so that
-    --rollback can start them again.
+    The changes are one release, which the cluster rolls back if it fails: see `node stack releases`.
+
+    With --upgrade, the old containers are instead kept until --confirm-upgrade, so that --rollback can start them
+    again.  With files of version 1, that is the only way in which services get new containers.
     """
-    pull, builds, adopts = given.pop("pull"), given.pop("build"), given.pop("adopt")
-    given["upgrade"] |= builds
+    pull, builds, adopts, yes = (given.pop(name) for name in ("pull", "build", "adopt", "yes"))
     where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"))
     if sum(map(bool, where)) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
-    options = PlanOptions(interval_ms=given.pop("interval"), **given)
-    if options.rollback and (options.confirm_upgrade or options.prune or builds):
-        raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
-    if options.rollback and adopts:
-        raise click.UsageError("--rollback does not go with --adopt")
+    options = _plan_options(given, builds=builds, adopts=adopts)
+    deploys = not (only_plan or options.rollback)
     deployment = _load_deployment(
-        session, services, warns=not options.rollback, deploys=not (only_plan or options.rollback), where=where
+        session, services, warns=not options.rollback, deploys=deploys, where=where, releases=options.is_release
     )
+    if (
+        options.rollback
+        and (row := deployment.stack.row)
+        and not (services or only_plan)
+        and rolls_back_by_release(row)
+    ):
+        deployment.report.info(describe_release(row, restore_release(session, row, None, yes=yes)))
+        deployment.stack.refresh()
+        _finish(deployment, choose_services(deployment.project, ()), follows=not detach)
+        return
+    if options.is_release and not deployment.project.is_legacy:
+        options = replace(options, upgrade=True, confirm_upgrade=True, upgrade_unhashed=False)
+    else:
+        options = replace(options, is_release=False)
     if not options.rollback:
         resolve_built_images(
             deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
@@ -264,14 +297,15 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     if only_plan:
         for each in adopted:
             session.note(f"would stop {each.title}")
+        for entry in (each for each in plan if options.is_release and "upgrade" in each.steps):
+            entry.steps.pop("confirm", None)
         _print_plan(session, plan, f"nothing to do in stack {deployment.stack.name}")
         return
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
     if pull and (outdated := deployment.pull(names, cached=False)):
         plan = deployment.plan(services, replace(options, new_builds=outdated))
-    deployment.up(
-        plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None
-    )
+    apply = deployment.release if options.is_release else deployment.up
+    apply(plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None)
     report_data_hosts(deployment.project, deployment.stack, deployment.report)
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
@@ -285,7 +319,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 @_shared_options
 @pass_session
 def build(session: ApiSession, /, services: tuple[str, ...], **flags: bool) -> None:
-    """Build the images of services on a host; `up --upgrade` runs them."""
+    """Build the images of services on a host; `up` runs them."""
     deployment = _load_deployment(session, services, warns=True, deploys=True)
     built = resolve_built_images(
         deployment, services, "all", no_deps=True, flags=[name for name, is_on in flags.items() if is_on]

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from node.cli.commands.releases import releases, rollback
 from node.cli.commands.upgrades import STACK_COMMANDS
 from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
@@ -193,5 +194,5 @@ def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
 
 
-for _each in (*STACK_COMMANDS, redeploy, webhook):
+for _each in (*STACK_COMMANDS, releases, rollback, redeploy, webhook):
     command.add_command(_each)

@@ -5,6 +5,7 @@ Also defines the follow-up steps of an upgrade, for a service or a whole stack: 
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace as replace_fields
+from math import inf
 from typing import Any, TypeVar
 
 import click
@@ -19,6 +20,7 @@ from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import connection_options, wait_options
 from node.cli.output import clean, message_of, parse_span, short_digest
+from node.cli.releasing import list_releases
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
 
@@ -390,6 +392,28 @@ def _step(noun: str, name: str) -> click.Command:
     return command
 
 
+def _last_released_version(session: ApiSession, service: Json, *, yes: bool) -> int | None:
+    """Return the version that served before the present one, if no upgrade is open and a release tells.
+
+    Unless `yes` is set, the user must confirm another image for a service with volumes.
+    """
+    if service["state"] not in ("active", "updating-active"):
+        return None
+    releases = list_releases(session, session.client.get(session.path("stack", service["environmentId"])))
+    newest = inf
+    for release in (each for each in reversed(releases) if each["state"] == "succeeded" and each["number"] <= newest):
+        newest = release["restores"] or release["number"]  # Skips the releases that a rollback has rejected.
+        for entry in (
+            each for each in release["services"] if each["id"] == service["id"] and "version" in each["drift"]
+        ):
+            has_data = service.get("anonymousVolumes") or service["launchConfig"].get("dataVolumes")
+            if has_data and entry["images"] != service.get("imageDigests"):
+                what = f"{', '.join(entry['images'])} on the data of {service['name']}"
+                session.confirm(clean(f"Run the earlier image {what}? It may fail to read it or damage it."), yes=yes)
+            return int(entry["version"])
+    return None
+
+
 @click.command(
     "rollback",
     cls=CliCommand,
@@ -420,8 +444,11 @@ def rollback(
 ) -> None:
     """Roll upgrades back: the old containers run again.
 
-    After `service finish` the old containers are gone.  Then --to upgrades the service to what it ran before.
+    After a release or `service finish` the old containers are gone.  Then the service is upgraded to the version that
+    it had in the last good release before, or to the one that --to names.
     """
+    if number is None and len(services) == 1:
+        number = _last_released_version(session, session.find_all("service", services)[0].row, yes=yes)
     if number is None:
         if batch_size is not None or interval is not None:
             raise click.UsageError("--batch-size and --interval need --to: the upgrade that is rolled back has its own")
@@ -468,5 +495,5 @@ COMMANDS = (
     history,
 )
 """The subcommands that this module adds to `node service`."""
-STACK_COMMANDS = tuple(_step("stack", name) for name in _STEPS)
+STACK_COMMANDS = tuple(_step("stack", name) for name in _STEPS if name != "rollback")
 """The subcommands that this module adds to `node stack`."""

@@ -29,7 +29,7 @@ _stack = click.argument("stack", shell_complete=complete_names("stack"))
 def redeploy(session: ApiSession, stack: str) -> None:
     """Resolve the tags of a stack again, and upgrade the running services whose image has changed.
 
-    An upgrade that fails is rolled back.  One that works can be rolled back until the next new image.
+    The upgrades are one release, which is rolled back if it fails: see `node stack releases`.
     """
     found = session.find("stack", stack)
     result = session.act("stack", found.id, "redeploy")["redeploy"]

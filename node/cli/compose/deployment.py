@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from node.cli.commands.pulls import check_pulled, has_other_build, wait_for_pull
+from node.cli.compose.files import find_commit
 from node.cli.compose.jobs import Job, errors_about, run_jobs
 from node.cli.compose.report import Report
 from node.cli.compose.routing import networks_body
@@ -25,6 +26,7 @@ from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import REMOVED_STATES, is_sidekick
 from node.cli.output import clean, message_of
+from node.cli.releasing import describe_release, follow_release, run_release
 from node.cli.waiting import is_global, is_rolled_back
 from node.compose.document import suggest
 from node.compose.plan import STOPPED, PlanEntry, PlanError, PlanOptions, needed_by, plan_project
@@ -76,9 +78,11 @@ class Deployment:
             if self.stack.find(name) is not None:
                 self.report.debug(f"Found service {name}")
         try:
-            return plan_project(self.project, self.stack.running(self.project, options), options)
+            plan = plan_project(self.project, self.stack.running(self.project, options), options)
         except PlanError as error:
             raise self.stack.explain(error) from None
+        _note_drift(plan, self.stack.releases() if options.is_release else ())
+        return plan
 
     def up(
         self,
@@ -94,11 +98,7 @@ class Deployment:
         dependencies that are outside the plan. `before_start` is called when all services exist.
         """
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
-        for each in plan:
-            if each.warning:
-                self.report.warn(each.warning)
-            if each.note:
-                self.report.warn(clean(f"{each.name}: {each.note}"))
+        self._warn(plan)
         self._release_domains(plan)
         self._create(plan, self.report.debug if starts else self.report.info)
         if not starts:
@@ -119,6 +119,63 @@ class Deployment:
         for each in services:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
+
+    def _warn(self, plan: Sequence[PlanEntry]) -> None:
+        for each in plan:
+            if each.warning:
+                self.report.warn(each.warning)
+            if each.note:
+                self.report.warn(clean(f"{each.name}: {each.note}"))
+
+    def release(self, plan: Sequence[PlanEntry], *, no_deps: bool, before_start: Callable[[], None]) -> None:
+        """Apply `plan` as one release, and wait until all its services serve.  The arguments are as for `up`.
+
+        New secrets and services are created first, which changes nothing that runs. A cluster or stack that cannot have
+        releases gets the same changes from `up`.
+        """
+        stack, session = self.stack, self.stack.session
+        self._warn(plan)
+        held = any(row.get("domains") for row in stack.services.values())
+        self._create([_without_domains(each) for each in plan] if held else plan, self.report.debug)
+        plan = [_after_creation(each, lacks_domains=held) for each in plan if each.kind != "secret"]
+        row = session.client.get(session.path("stack", (stack.row or {})["id"]))
+        if "release" not in row["actions"]:
+            self.report.warn('This is no release, and does not roll back: see "Releases" in docs/projects.md')
+            self.up(plan, no_deps=no_deps, before_start=before_start)
+            return
+        names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
+        body, latest = self._release_body(plan, names if no_deps else None), row["release"] or {"state": ""}
+        before_start()
+        release = None
+        if any(each.steps for each in plan):
+            release = run_release(session, row, "release", body)
+        elif latest["state"] == "deploying":
+            release = follow_release(session, row, latest["key"])
+        # The cluster has judged only what the release changes.
+        others = [each.name for each in plan if each.kind == "service" and each.steps.keys() <= {"remove"}]
+        self._run([Job(name, self._settle_steps(), is_removal=name not in names) for name in others])
+        if release is None and latest["state"] in ("failed", "rolling-back", "superseded"):
+            release = run_release(session, row, "release", body)
+        stack.refresh(with_containers=True)
+        for each in plan:
+            self._warn_of_reruns(each)
+        self.report.info(describe_release(row, release) if release else f"stack {stack.name} is up to date")
+
+    def _release_body(self, plan: Sequence[PlanEntry], chosen: Collection[str] | None) -> Json:
+        with self.stack.recording() as steps:
+            self._release_domains(plan)
+            self._apply_networks([each for each in plan if each.kind == "service"])
+            for each in (each for each in plan if each.kind == "service"):
+                if "remove" in each.steps:
+                    self.stack.act(each.name, "remove")
+                    continue
+                self._request_changes(each, chosen)
+                if "start" in each.steps:
+                    self.stack.act(each.name, "activate")
+                if each.steps.keys() & {"start", "confirm"}:  # Any step makes the release wait for the service.
+                    self.stack.update(each.name, self._skip_dependencies_field(each.name, chosen))
+        isolated = self.project.is_isolated if any(each.kind == "stack" and each.steps for each in plan) else None
+        return {"steps": steps, "isolated": isolated, "commit": find_commit(self.project.folder)}
 
     def _apply_networks(self, plan: Sequence[PlanEntry]) -> None:
         """Change all networks before any service starts: a service may need its peers in order to become healthy."""
@@ -398,6 +455,34 @@ class Deployment:
     def _run(self, jobs: Sequence[Job]) -> None:
         if jobs:
             run_jobs(self.stack, self.report, jobs)
+
+
+def _without_domains(planned: PlanEntry) -> PlanEntry:
+    """Leave the domains of a new service to the release, since another service may have them until then."""
+    wanted = planned.wanted
+    return replace(
+        planned, wanted=wanted and replace(wanted, config=msgspec.structs.replace(wanted.config, domains=()))
+    )
+
+
+def _after_creation(planned: PlanEntry, *, lacks_domains: bool) -> PlanEntry:
+    steps = dict(planned.steps)
+    if steps.pop("create", None) and lacks_domains and planned.wanted and planned.wanted.config.domains:
+        steps["route"] = "the files give it domains"
+    return replace(planned, steps=steps, note="", warning="")
+
+
+def _note_drift(plan: Sequence[PlanEntry], releases: Sequence[Json]) -> None:
+    """Add a note to each entry that overwrites something which differs from the last good and the latest release."""
+    good = [each for each in releases if each["state"] == "succeeded"]
+    if not good:
+        return
+    one, other = ({one["name"]: set(one["drift"]) for one in each["services"]} for each in (good[-1], releases[-1]))
+    for entry in (each for each in plan if each.kind == "service"):
+        overwritten = {"version" if each.effect == "upgrade" else each.field for each in entry.differences}
+        if entry.steps and (lost := overwritten & one.get(entry.name, set()) & other.get(entry.name, set())):
+            note = f"this undoes a change of its {', '.join(sorted(lost))} made after release {good[-1]['number']}"
+            entry.note = "; ".join(filter(None, (entry.note, note)))
 
 
 def _strategy(wanted: ComposeService) -> Json:

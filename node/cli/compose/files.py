@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import subprocess
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -147,3 +148,11 @@ def read_file(path: str) -> bytes:
     """Return a file's first MAX_FILE_BYTES + 1 bytes, so that the caller can detect an oversized file."""
     with open(path, "rb") as file:
         return file.read(MAX_FILE_BYTES + 1)
+
+
+def find_commit(folder: str) -> str | None:
+    """Return the git commit that a folder has checked out, with `-dirty` if files differ; None outside a repository."""
+    command = ["git", "-c", "core.fsmonitor=", "describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"]
+    with suppress(OSError, subprocess.SubprocessError):
+        return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=5, check=True).stdout.strip()
+    return None

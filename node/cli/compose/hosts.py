@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from node.cli.compose.packing import read_local_path
 from node.cli.compose.report import Report
+from node.cli.compose.revisions import base_name, own_secrets
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
 from node.cli.names import REMOVED_STATES
@@ -216,13 +217,17 @@ def report_data_hosts(project: Project, stack: RemoteStack, report: Report) -> N
 
 
 def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> None:
-    """Delete the secrets that hold uploaded files (copies and seeds) which the stack no longer uses.
+    """Delete the uploaded files (copies and seeds) and revisions of secrets that neither stack nor releases use.
 
-    Such secrets of stacks that no longer exist are deleted too, once they are ORPHANED_AFTER seconds old.
+    The files of stacks that no longer exist are deleted too, once they are ORPHANED_AFTER seconds old.
     """
     session = stack.session
     used = {mount.name for launch in _launches(stack.configs()) for mount in launch.secrets} | {*project.secrets}
-    made = [(match[1], row) for row in session.list("secret") if (match := SECRET_NAME.fullmatch(row["name"]))]
+    bases, rows = {base_name(each) for each in own_secrets(project)}, session.list("secret")
+    made = [(match[1], row) for row in rows if (match := SECRET_NAME.fullmatch(base_name(row["name"])))]
+    made += [(project.name, row) for row in rows if base_name(row["name"]) in bases and ".copy." not in row["name"]]
+    good = (each for each in (stack.releases() if made else ()) if each["state"] == "succeeded")
+    used.update(name for release in good for each in release["services"] for name in each["secrets"])
     stacks = {row["name"].lower() for row in session.list("stack", removed_null="")} if made else set()
     for owner, row in made:
         is_orphan = owner not in stacks and row["createdTS"] / 1000 < time.time() - ORPHANED_AFTER

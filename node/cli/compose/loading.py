@@ -22,4 +22,5 @@ def load_with_stack(
         return (stacks[0].row or {}).get("environment") or {}
 
     project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
+    report.is_plain = not project.is_legacy
     return project, stacks[0], report

@@ -1,4 +1,4 @@
-"""The output of `node compose` on standard error: lines as rancher-compose wrote them, and progress below them.
+"""The output of `node compose` on standard error: log lines, and progress below them.
 
 Without a terminal, progress is printed only for what has been stuck for some seconds, so that logs of CI stay short.
 """
@@ -29,6 +29,8 @@ class Report:
     def __init__(self, session: ApiSession, *, verbose: bool, clock: Callable[[], float] = time.monotonic) -> None:
         self._verbose, self._clock, self._started = verbose, clock, clock()
         self._colour = is_coloured(sys.stderr, session.settings, session.variables)
+        self.is_plain = False
+        """Whether informational lines have no prefix, as in Docker Compose; otherwise they are rancher-compose's."""
         self._display = display_for(session)
         self._since: dict[str, tuple[str, float | None]] = {}
         """Each service's status text and when it first appeared; the time is None once the text was printed."""
@@ -70,9 +72,8 @@ class Report:
     def _line(self, level: str, text: str) -> None:
         self.progress({})
         head = click.style(level, fg=_COLOURS[level]) if self._colour else level
-        click.echo(
-            f"{head}[{int(self._clock() - self._started):04d}] {clean(with_program_name(text))}", err=True, color=True
-        )
+        head = "" if self.is_plain and level == "INFO" else f"{head}[{int(self._clock() - self._started):04d}] "
+        click.echo(head + clean(with_program_name(text)), err=True, color=True)
 
 
 def render_planned(value: Any) -> str:

@@ -5,7 +5,8 @@ launch config holds the settings of a container. Sidekicks are extra containers 
 """
 
 import base64
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Any
 
@@ -18,6 +19,7 @@ from node.cli.errors import CliError
 from node.cli.finding import check_isolated
 from node.cli.inputs import read_restart
 from node.cli.names import REMOVAL_STATES
+from node.cli.releasing import list_releases
 from node.cli.session import ApiSession
 from node.compose.plan import STOPPED, PlanError, PlanOptions, RunningService, RunningStack, secrets_of, web_ports
 from node.compose.project import ComposeService, Project, named_volumes, with_names
@@ -53,7 +55,21 @@ class RemoteStack:
             report.debug(f"Found stack: {self.row['name']}({self.row['id']})")
         self.services: dict[str, Json] = {}
         """The cached rows of the stack's services, by lower-case name."""
+        self._steps: list[Json] | None = None
         self.refresh()
+
+    @contextmanager
+    def recording(self) -> Iterator[list[Json]]:
+        """Collect the changes to services within the block as the steps of a release, instead of sending them."""
+        self._steps = []
+        try:
+            yield self._steps
+        finally:
+            self._steps = None
+
+    def releases(self) -> list[Json]:
+        """Fetch the releases of the stack, oldest first."""
+        return list_releases(self.session, self.row) if self.row else []
 
     def refresh(self, *, with_containers: bool = False) -> None:
         """Fetch `services` again, in one request. `with_containers` adds each row's containers as `instances`."""
@@ -126,6 +142,7 @@ class RemoteStack:
             case "no upgrade":
                 why = f"none of these services of stack {self.name} has an upgrade that is not confirmed"
                 try_ = f"`node service history {self.name}/SERVICE` lists what a service ran before"
+                try_ += f", and `node service rollback {self.name}/SERVICE` undoes a release for it"
                 return CliError("Action [rollback] not available", why, try_)
             case "removing":
                 try_ = "run this again when `node service ls` lacks it"
@@ -230,11 +247,16 @@ class RemoteStack:
 
     def update(self, name: str, body: Json) -> None:
         """Change fields of a service."""
-        self._cache_row(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
+        if self._steps is not None:
+            return self.act(name, "update", body)
+        return self._cache_row(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
 
     def act(self, name: str, action: str, body: Json | None = None) -> None:
         """POST an API action, such as "upgrade", to the service `name`, and cache the returned row."""
-        self._cache_row(self.session.act("service", self.require(name)["id"], action, body))
+        if self._steps is None:
+            self._cache_row(self.session.act("service", self.require(name)["id"], action, body))
+        else:
+            self._steps.append({"serviceId": self.require(name)["id"], "action": action, "input": body})
 
     def set_links(self, name: str, service: ComposeService) -> None:
         """Replace the links of the deployed service `name` with those of `service`."""

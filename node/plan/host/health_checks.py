@@ -74,7 +74,7 @@ def initial_check_state(row: Container, now: float) -> CheckState:
 
     There is no grace period if the cluster has already found the container healthy or unhealthy since it last started.
     """
-    check, state = row.launch.health_check, health_now(row).state
+    check, state = row.health_check, health_now(row).state
     if check is None or state in ("healthy", "unhealthy"):
         return CheckState()
     if state == "reinitializing":
@@ -144,7 +144,7 @@ class CheckSchedule:
             self._plan(target, now + self._spread() * INITIAL_INTERVAL)
 
     def _target_of(self, row: Container, state: State) -> CheckTarget | None:
-        check = row.launch.health_check
+        check = row.health_check
         if check is None or row.removed is not None or row.desired != "running" or row.seen.status != "running":
             return None
         if row.seen.quiesced_for or not self._ring.hosts or self._host_id not in self._ring.observers_of(row):

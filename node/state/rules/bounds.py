@@ -9,10 +9,23 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade
-from node.model import Container, EnvironmentKey, History, Host, PullTask, RefusedError, Service, ServiceLink, Stack
+from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade, UpgradeService
+from node.model import (
+    Container,
+    EnvironmentKey,
+    History,
+    Host,
+    PullTask,
+    RefusedError,
+    Service,
+    ServiceConfig,
+    ServiceLink,
+    Stack,
+)
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.configs import MAX_LABEL
+from node.state.rules.published import wanted_ports
+from node.state.units import launches_of
 
 MAX_VALUES = 4096
 MAX_LABELS = 512
@@ -21,13 +34,27 @@ MAX_RULES = 4096
 MAX_VOLUMES = 128
 """Maximum volumes of a row; like labels, each is indexed for each container."""
 
+MAX_PORT_SEARCHES = 20
+"""Most searches for free host ports that the services of one stack may require; each search covers all hosts.
+
+A service needs one search for each host address to which it binds ports, and one more if it lets the cluster choose a
+public port without naming an address.
+"""
+MAX_ROUTES = 500
+"""Most routing rules of all load balancers in a stack."""
+MAX_DEPENDENCY_STEPS = 40_000
+"""The largest allowed product of a stack's number of services and its total number of dependencies.
+
+This bounds the check for dependency cycles, which may follow all dependencies once for each service.
+"""
+
 WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),
     EnvironmentKey: frozenset({"copies"}),
     Host: frozenset({"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volumes"}),
     PullTask: frozenset({"hosts"}),
     Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),
-    Stack: frozenset({"previous", "redeploy", "warnings"}),
+    Stack: frozenset({"previous", "redeploy", "releases", "warnings"}),
 }
 """Row type → fields that are exempt from the limits.
 
@@ -102,3 +129,9 @@ def _counted(record: msgspec.Struct) -> list[tuple[str, Any]]:
     skipped = WRITTEN_BY_CLUSTER.get(type(record), ())
     fields = zip(record.__struct_fields__, msgspec.structs.astuple(record), strict=True)
     return [(name, value) for name, value in fields if value and isinstance(value, _NESTED) and name not in skipped]
+
+
+def count_port_searches(service: ServiceConfig | UpgradeService) -> int:
+    """Return how many of MAX_PORT_SEARCHES a service needs."""
+    ports = [wanted_ports(each) for each in launches_of(service.launch, service.sidekicks)]
+    return sum(len({port.bind for port in own if port.bind or port.public is None}) for own in ports)

@@ -68,7 +68,7 @@ from node.state.rules.published import find_duplicate_port, own_port_name, port_
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
-from node.state.tables.health import container_health, with_healthy_run
+from node.state.tables.health import container_health, readiness_port, with_healthy_run
 from node.state.tables.hosts import host_by_node
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
@@ -162,6 +162,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         address=command.placement.address,
         ports=command.placement.ports,
         replaces=command.replaces,
+        ready_port=readiness_port(stack, service),
     )
     txn.put(row)
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
@@ -226,6 +227,7 @@ def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predeces
             launch=sidekick.launch,
             build=build_for(service, sidekick.launch),
             sidekick=sidekick.name,
+            ready_port=None,
             desired="running" if sidekick.launch.start_on_create else "stopped",
             address=seat.address,
             ports=seat.ports,

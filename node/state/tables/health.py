@@ -13,7 +13,7 @@ from typing import Literal
 import msgspec
 
 from node.commands import HealthVerdict, ReportHealth
-from node.model import Container, Done, Health, Host, RefusedError, ServiceHealth
+from node.model import Container, Done, Health, Host, RefusedError, Service, ServiceHealth, Stack
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.resources.volumes import may_lose_data, sources_of
@@ -129,7 +129,7 @@ def container_health(row: Container) -> HealthState | None:
 
 def _checked_health(row: Container) -> HealthState | None:
     """Return what the hosts that check a container have found, None if none does."""
-    if row.launch.health_check is None:
+    if row.health_check is None:
         return None
     state = health_now(row).state
     if row.seen.status == "running" or state == "initializing":
@@ -158,6 +158,25 @@ def is_still_initializing(row: Container, unit: Iterable[Container]) -> bool:
     kept = (each for each in unit if not may_lose_data(each.launch))
     has_data = any(each.anonymous_volumes or any(sources_of(each.launch).values()) for each in kept)
     return has_data and row.healthy_run != row.seen.starts
+
+
+def readiness_port(stack: Stack, service: Service) -> int | None:
+    """Return the port at which a new container must listen before it counts as ready, or None.
+
+    During a release, that is the port of the service's first domain, unless it has a health check of its own.
+    """
+    release, launch = stack.open_release, service.launch
+    if release is None or service.id not in release.watched or launch.health_check or launch.health_cmd:
+        return None
+    domains = (*service.domains, *service.label_domains) if launch.network_mode == "managed" else ()
+    return domains[0].port if domains else None
+
+
+def is_container_ready(row: Container) -> bool:
+    """Whether a container runs and passes its checks, or has completed successfully."""
+    if row.seen.status == "running":
+        return container_health(row) in (None, "healthy")
+    return has_ended(row) and row.seen.exit_code == 0
 
 
 def is_container_failing(row: Container) -> bool:
@@ -204,12 +223,15 @@ def report_health(txn: Txn, command: ReportHealth) -> Done:
         row = txn.table(Container).get(verdict.container_id)
         if row is None or row.removed is not None or row.environment_id != host.environment_id:
             continue
-        if row.launch.health_check is None or row.seen.starts != verdict.starts:
+        if row.health_check is None or row.seen.starts != verdict.starts:
             continue
         observers = ring.observers_of(row)
         if host.id in observers:
             health = _with_verdict(health_now(row), host.id, verdict, observers)
-            txn.put(with_healthy_run(txn, row, msgspec.structs.replace(row, health=health)))
+            if row.ready_port is not None and health.state == "healthy":
+                txn.put(msgspec.structs.replace(row, ready_port=None, health=None))
+            else:
+                txn.put(with_healthy_run(txn, row, msgspec.structs.replace(row, health=health)))
     return Done("host", host.id)
 
 

@@ -19,7 +19,8 @@ MAX_STEP_MESSAGE = 300
 """Length at which the message about one service's progress is cut, in characters."""
 
 
-def _active_stack(txn: Txn, stack_id: int) -> Stack:
+def active_stack(txn: Txn, stack_id: int) -> Stack:
+    """Return the stack; raise RefusedError if it is missing, removed or being removed."""
     stack = live_stack(txn, stack_id)
     if stack.state != "active":
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
@@ -28,7 +29,7 @@ def _active_stack(txn: Txn, stack_id: int) -> Stack:
 
 @handles(AddWebhook)
 def add_webhook(txn: Txn, command: AddWebhook) -> Done:
-    stack, hook = _active_stack(txn, command.id), command.webhook
+    stack, hook = active_stack(txn, command.id), command.webhook
     if max(len(hook.key), len(hook.name), len(hook.secret_hash)) > MAX_TEXT:
         raise RefusedError("MaxLengthExceeded", f"the name of a webhook has at most {MAX_TEXT} characters", "name")
     if any(hook.key == each.key or hook.name == each.name for each in stack.webhooks):
@@ -62,7 +63,7 @@ def is_requested(stack: Stack, command: RedeployStack) -> bool:
 @handles(RedeployStack)
 def redeploy_stack(txn: Txn, command: RedeployStack) -> Done:
     """Request a redeploy, which the leader begins later; refused while an upgrade of the stack is unfinished."""
-    stack = _active_stack(txn, command.id)
+    stack = active_stack(txn, command.id)
     if stack.previous is not None:
         way = f"`node stack finish {stack.name}` or `node stack rollback {stack.name}`"
         raise RefusedError("Conflict", f"the upgrade of {stack.name} to new files is not finished: first {way}")

@@ -26,7 +26,7 @@ def add_secrets(txn: Txn, stack: Stack, secrets: Iterable[StackSecret]) -> None:
 
 
 def drop_unused_stack_secrets(txn: Txn, stack_id: int) -> None:
-    """Remove the stack's own secrets to which neither its variables nor any launch config refer.
+    """Remove the stack's own secrets to which neither its variables, nor its releases, nor any launch config refer.
 
     If the stack has been removed, its remaining secrets are kept without an owner.
     """
@@ -35,6 +35,8 @@ def drop_unused_stack_secrets(txn: Txn, stack_id: int) -> None:
         return
     stack = txn.table(Stack)[stack_id]
     needed = set(references_in([stack.variables, stack.previous and stack.previous.variables]))
+    for release in stack.good_releases if stack.removed is None else ():
+        needed.update(references_in([release.files.variables]), *(each.secrets for each in release.services))
     unclaimed = {row.name for row in own} - needed
     for _, launch in launches_in_environment(txn, stack.environment_id):
         if not unclaimed:

@@ -1,7 +1,8 @@
 """Command handlers for upgrades and rollbacks of services and stacks; the leader's planner replaces containers.
 
 The launch config changes at once, as in Rancher. The old one stays in `Service.upgrade` until the upgrade is finished
-or rolled back. An upgrade may supersede an unfinished one, and inherits its rollback target.
+or rolled back. An upgrade may supersede an unfinished one, and inherits its rollback target unless that one has
+replaced all containers and serves: a rollback leads to what served last.
 """
 
 from collections.abc import Callable, Mapping
@@ -41,7 +42,7 @@ from node.model import (
     UpgradePace,
     UsualPace,
 )
-from node.state.builds import needed_builds
+from node.state.builds import is_current_version, needed_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
@@ -63,7 +64,7 @@ from node.state.service_states import (
     states_allowing,
 )
 from node.state.tables.containers import set_container_desired
-from node.state.tables.health import container_health
+from node.state.tables.health import container_health, is_container_ready
 from node.state.tables.service_links import copy_links_to_successor
 from node.state.tables.services import (
     changeable_service,
@@ -111,7 +112,10 @@ def _check_times(command: UpgradeService) -> None:
 @handles(UpgradeService)
 def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     """Begin an upgrade to a new launch config. Old containers are kept for a rollback only if the service runs."""
-    row = changeable_service(txn, command.id)
+    return _upgrade(txn, _confirm_if_serving(txn, changeable_service(txn, command.id)), command)
+
+
+def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     command = _for_kind(row, command)
     check_pace(row, command)
     _check_times(command)
@@ -168,6 +172,33 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     )
     txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
     return done
+
+
+def has_served(txn: Txn, service: Service) -> bool:
+    """Return whether the present version of a service is worth going back to.
+
+    It is if no upgrade to it is incomplete, and one of its units works or has completed, or it needs none.
+    """
+    if service.state in ("upgrading", "canceling-upgrade", "canceled-upgrade"):
+        return False
+    rows = txn.allocations.by_service.get(service.id, {}).values()
+    present = [row for row in rows if row.desired == "running" and is_current_version(service, row)]
+    broken = {row.deployment_unit for row in present if not (is_container_ready(row) or row.seen.quiesced_for)}
+    return not service.scale or any(row.deployment_unit not in broken for row in present)
+
+
+def _confirm_if_serving(txn: Txn, service: Service) -> Service:
+    """If an unconfirmed upgrade is complete and serves, remove its old containers and return the service as active."""
+    upgrade = service.upgrade
+    if txn.feature_level < 5 or service.state != "upgraded" or upgrade is None or not has_served(txn, service):
+        return service
+    rows = sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id)
+    old = [row for row in rows if row.desired != "removed" and not row.sidekick and not upgrade.made(row.create_index)]
+    if any(row.desired == "running" for row in old):
+        return service  # A host that was away has yet to replace its container.
+    for row in old:
+        set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
+    return msgspec.structs.replace(txn.table(Service)[service.id], state="active", upgrade=None)
 
 
 def _for_kind(row: Service, command: UpgradeService) -> UpgradeService:
@@ -444,13 +475,14 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
     if stack.state != "active":
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
     add_secrets(txn, stack, command.secrets)
+    stack = _confirm_stack_if_serving(txn, stack)
     for change in command.changes:
         row = changeable_service(txn, change.id)
         if row.stack_id != stack.id:
             raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{row.id}")
         with prefix_refusals(row.name):
             if isinstance(change, UpgradeService):
-                upgrade_service(txn, change)
+                _upgrade(txn, row, change)
             else:
                 update_service(txn, change)
     add_services(txn, stack, command.services, command.links, command.routes)
@@ -459,6 +491,16 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
     previous = stack.previous or StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
     txn.put(msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files)))
     return Done("stack", stack.id)
+
+
+def _confirm_stack_if_serving(txn: Txn, stack: Stack) -> Stack:
+    """Confirm the stack's last upgrade if it serves, so that files and services keep the same rollback target."""
+    rows = [row for row in txn.table(Service).values() if row.stack_id == stack.id and row.upgrade is not None]
+    if txn.feature_level < 5 or not all(row.state == "upgraded" and has_served(txn, row) for row in rows):
+        return stack
+    for row in sorted(rows, key=lambda row: row.id):
+        txn.put(_confirm_if_serving(txn, row))
+    return msgspec.structs.replace(stack, previous=None)
 
 
 _SERVICE_HANDLERS: Mapping[UpgradeMove, tuple[Any, Callable[[Txn, Any], Done]]] = {

@@ -66,16 +66,20 @@ class ShopWorld:
         """Start fresh hosts, create the cluster with its backup repository, and write the project's folder."""
         self.lab.down()
         self.lab.up(len(self.hosts))
-        founder, *others = self.hosts
-        check_program(self.lab, founder)
         with ThreadPoolExecutor(1) as pool:
             location = pool.submit(s3.start_server, self.lab)
-            for image in SHOP_IMAGES:
-                self.lab.load(image)
-            self.cluster.start(founder)
-            for host in others:
-                self.join(host, founder)
-        self.lab.exec(founder, ["node", "volume", "repository", "set", location.result()], env=s3.CREDENTIALS)
+            self.start_cluster()
+        self.lab.exec(self.hosts[0], ["node", "volume", "repository", "set", location.result()], env=s3.CREDENTIALS)
+
+    def start_cluster(self) -> None:
+        """Create the cluster on hosts that are up, and write the project's folder."""
+        founder, *others = self.hosts
+        check_program(self.lab, founder)
+        for image in SHOP_IMAGES:
+            self.lab.load(image)
+        self.cluster.start(founder)
+        for host in others:
+            self.join(host, founder)
         self._sockets = {host: str(self.lab.docker_socket(host)) for host in self.hosts}
         shutil.copytree(EXAMPLE, self.project)
         (self.project / "secrets").mkdir(exist_ok=True)
@@ -116,6 +120,10 @@ class ShopWorld:
     def rows(self, kind: str) -> list[Json]:
         """Return a collection of the API, as a healthy host has it."""
         return eventually(lambda: self.cluster.rows(self.healthy[0], kind), f"the API lists {kind}")
+
+    def latest_release(self) -> Json:
+        """Return the number, state and message of the shop's latest release."""
+        return next(dict(row["release"]) for row in self.rows("environments") if row["name"] == "shop")
 
     def problems(self) -> list[Json]:
         """Return the problem list without notices.  Raises OSError or LabError if the host does not answer."""

@@ -102,6 +102,10 @@ DIFFERENCES = (
     ),
     (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
     (
+        r"type (release(Input|Step|Summary)?|restoreReleaseInput)|\w+ \w+ extra (releases?|releaseKey|restorerelease)",
+        "releases: deployments of a whole stack that can be rolled back",
+    ),
+    (
         r"type (webhook|redeploy(Step)?|upgradePace)|\w+ (field|actions) extra (redeploy|upgradePace)",
         "a CI job or a registry has a stack upgraded to the newest builds of its tags",
     ),

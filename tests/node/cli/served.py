@@ -25,13 +25,15 @@ from node.api.v1 import Api
 from node.capabilities.images.local_images import LocalImages
 from node.capabilities.images.manual_builds import ManualBuildFinder
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.capabilities.redeploys.releases import plan_release
+from node.capabilities.redeploys.rollbacks import StackView
 from node.capabilities.volumes.inventory import VolumeInventory
 from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
 from node.engine.memory import MemoryEngine, _MemoryContainer
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.http.server.server import serve
 from node.membership.api_certificate import ActiveCertificate
-from node.model import Done, RefusedError, State
+from node.model import STEADY_MS, Done, RefusedError, State
 from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.rounds import ClusterView
@@ -92,12 +94,23 @@ class SettlingReplica(FakeReplica):
             before = self.state
             self._put(carried_out(before, at=self.now))
             self._find_balancers_healthy()
-            if not planned and self.state is before and not self.round_ms:
+            if not self.advance_releases() and not planned and self.state is before and not self.round_ms:
                 return
+
+    def advance_releases(self) -> bool:
+        """Take the leader's next step for each open release, for which time passes; return whether there is any."""
+        found = [(stack, stack.open_release) for stack in self.state.stacks.values() if stack.open_release]
+        self.now += STEADY_MS * bool(found)
+        for stack, release in found:
+            if stack.state == "active" and (step := plan_release(StackView(self.state, stack), release, self.now)):
+                self.apply(step.command)
+        return bool(found)
 
     def _find_balancers_healthy(self) -> None:
         rows = (
-            row for row in self.state.containers.values() if row.launch.is_balancer and row.seen.status == "running"
+            row
+            for row in self.state.containers.values()
+            if (row.launch.is_balancer or row.ready_port) and row.seen.status == "running"
         )
         waiting = [row for row in rows if container_health(row) not in (None, "healthy")]
         verdicts = tuple(HealthVerdict(container_id=row.id, starts=row.seen.starts, is_healthy=True) for row in waiting)

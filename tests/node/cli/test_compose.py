@@ -308,11 +308,11 @@ def test_secret_gets_a_new_value_from_up_but_not_from_create(compose: Compose, s
     write(text.replace("content: one", "external: true"))
     assert "the external secret key is missing" in compose("up -d").err
     write(text)
-    assert "INFO Creating secret shop_key" in lines(compose("create"))
+    assert "Creating secret shop_key" in lines(compose("create"))
     write(text.replace("one", "two"))
     lines(compose("create"))
     assert compose("diff").out == "~ secret shop_key: update\n"
-    assert "INFO Updating secret shop_key" in lines(compose("up -d"))
+    assert "Creating secret shop_key.r2" in lines(compose("up -d"))
     assert compose("diff").code == 0
 
 

@@ -11,6 +11,7 @@ from node.commands import ReportHost
 from node.model import Container, ContainerStatus, LaunchConfig
 from node.model.folder_archives import MAX_ENTRIES, read_archive, write_archive
 from node.state.secrets import MAX_VALUE_BYTES
+from node.state.tables.releases import MAX_RELEASES
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.sealed import give_key
 from tests.fakes.states import seen_as_wanted
@@ -113,12 +114,12 @@ def test_copy_is_stored_once_follows_its_file_and_goes_with_its_last_user(compos
     put({"a/b": "2"})
     assert compose("diff").code == 1
     lines(compose("up -d"))
-    assert secrets(served) == [2]
+    assert secrets(served) == [1, 1]
     lines(compose("rm db -f"))
-    project()
-    lines(compose("up -d -u"))
-    assert secrets(served) == [2], "a rollback needs it"
-    lines(compose("up -d -c"))
+    for number in range(MAX_RELEASES):
+        assert secrets(served), "a rollback needs it"
+        project(more=f"user: u{number}")
+        lines(compose("up -d"))
     assert secrets(served) == []
 
 
@@ -211,8 +212,7 @@ def test_stack_stays_on_its_host_until_it_is_let_go(compose: Compose, served: Se
     assert compose("up -d --on h9").code == 1
     lines(compose("up -d --on h2"))
     assert (hosts(served), compose("diff").code) == ({"h2"}, 0)
-    assert "--upgrade --on h3 web" in compose("up -d --on h3").err
-    lines(compose("up -d -u -c --on h3"))
+    lines(compose("up -d --on h3"))
     assert hosts(served) == {"h3"}
     lines(compose("up -d -u -c --anywhere"))
     assert "corral" not in str(launch(served).labels)

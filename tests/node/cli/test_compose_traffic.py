@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 import trio
 
-from node.api.definitions.stack_files import MAX_RULES
 from node.cli.errors import CliError
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.commands import HealthVerdict, ReportHealth
 from node.model import BalancerConfig, PortRule
+from node.state.rules.bounds import MAX_ROUTES
 from node.state.traffic.domains import BUILT_IN_STACK
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire
@@ -201,9 +201,9 @@ def test_missing_certificate_or_target_changes_nothing(compose: Compose, served:
 
 
 def test_api_takes_a_limited_number_of_rules(served: Served) -> None:
-    rules = ", ".join(f"{{source_port: 80, service: a, path: /{each}}}" for each in range(MAX_RULES + 1))
+    rules = ", ".join(f"{{source_port: 80, service: a, path: /{each}}}" for each in range(MAX_ROUTES + 1))
     text = f"lb: {{image: rancher/load-balancer-service, lb_config: {{port_rules: [{rules}]}}}}"
-    assert f"more than {MAX_RULES} rules" in refusal(served, text)
+    assert f"more than {MAX_ROUTES} rules" in refusal(served, text)
 
 
 def test_domain_moves_to_another_service_in_one_step(deploy: Deploy, served: Served) -> None:

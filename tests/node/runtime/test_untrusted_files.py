@@ -18,8 +18,9 @@ OWN_FILES = {
     "build_context.py": 2,
     "buildkit.py": 2,
     "data_folders.py": 1,
-    "image_backups.py": 5,
+    "image_backups.py": 6,
     "image_identity.py": 2,
+    "image_layers.py": 1,
     "memory_images.py": 2,
 }
 """How often modules of the engine read files that no container can write: their own notes and pipes, /proc, the

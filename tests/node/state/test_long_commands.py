@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import asdict, replace
 from trio.testing import MockClock
 
-from node.api.definitions.stack_files import MAX_PORT_SEARCHES, MAX_SERVICES, MAX_VALUES
+from node.api.definitions.stack_files import MAX_SERVICES, MAX_VALUES
 from node.commands import (
     CreateStack,
     Proposal,
@@ -23,6 +23,7 @@ from node.model import Done, Environment, RefusedError, ServiceLink, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.state import Indexes, apply_proposals, rehearse
 from node.state.indexes import indexes_of
+from node.state.rules.bounds import MAX_PORT_SEARCHES
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
 from tests.fakes.consensus import leading_alone
 from tests.fakes.crowds import STEP, full_cluster

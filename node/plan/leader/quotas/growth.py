@@ -25,7 +25,9 @@ from node.plan.leader.quotas.usage import (
     unit_bytes,
 )
 from node.plan.leader.quotas.weights import INDEXED_BYTES
+from node.state.service_states import STATE_TRAITS
 from node.state.site_access import find_external_account, identity_key
+from node.state.tables.releases import services_of, snapshot_stack
 from node.state.units import launches_of
 
 ROW_BYTES = 512
@@ -54,6 +56,11 @@ def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
     Creating or upgrading a stack gives separate entries for the stack, its services and its secrets. Any other command
     gives the single result of `growth_of`.
     """
+    if isinstance(command, c.DeployRelease):
+        nested = filter(None, (command.upgrade, *command.changes))
+        return (growth_of(state, command), *(growth for each in nested for growth in growths_of(state, each)))
+    if isinstance(command, c.AdvanceRelease):
+        return (growth_of(state, command), *(_reserved(growth_of)(state, each) for each in command.changes))
     if isinstance(command, c.UpgradeStack) and (stack := state.stacks.get(command.id)) is not None:
         added = (_service_of(stack.environment_id, each) for each in command.services)
         changes = (growth_of(state, each) for each in command.changes)
@@ -217,6 +224,16 @@ def _stack_upgrade(state: State, command: c.UpgradeStack) -> Growth:
         + REST_BYTES
     )
     return NOTHING if row is None else Growth(row.environment_id, stored)
+
+
+def _release(state: State, command: c.DeployRelease | c.AdvanceRelease) -> Growth:
+    """The stack's configuration may be recorded before and after the change, and earlier files may return."""
+    row = state.stacks.get(command.id)
+    if row is None:
+        return NOTHING
+    idle = (each for each in services_of(state, row).values() if not STATE_TRAITS[each.state].runs)
+    recorded = size_of(snapshot_stack(state, row, 0)) + sum(map(size_of, idle)) + size_of(command) + ROW_BYTES
+    return Growth(row.environment_id, 2 * (recorded + max((size_of(each.files) for each in row.releases), default=0)))
 
 
 def _of_stack(state: State, command: c.AddWebhook | c.RedeployStack | c.AdvanceRedeploy) -> Growth:
@@ -426,6 +443,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.GiveUpPull: _reserved(_pull_report),
     **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_command_size)),
     **dict.fromkeys((c.AddWebhook, c.RedeployStack), _of_stack),
+    c.DeployRelease: _release,
+    c.AdvanceRelease: _reserved(_release),
     c.AdvanceRedeploy: _reserved(_of_stack),
     c.SealCaKey: _reserved(_command_size),
     **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_command_size)),

@@ -136,7 +136,7 @@ def reserve_quota(
 
 def _needed_for(state: State, command: AnyCommand) -> Sequence[tuple[SingleCommand, Growth]]:
     """Return the commands that need room, and how much."""
-    if not isinstance(command, Batch | c.CreateStack | c.UpgradeStack):
+    if not isinstance(command, Batch | c.CreateStack | c.UpgradeStack | c.DeployRelease | c.AdvanceRelease):
         growth = growth_of(state, command)
         return () if growth.is_none else ((command, growth),)
     singles = command.commands if isinstance(command, Batch) else (command,)

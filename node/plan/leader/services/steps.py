@@ -240,7 +240,7 @@ def _was_stopped(row: Container) -> bool:
 
 def _describe_health(plan: PlanBuilder, row: Container) -> str | None:
     """Return what the health of a running container waits for."""
-    health, check = container_health(row), row.launch.health_check
+    health, check = container_health(row), row.health_check
     if health in (None, "healthy") or row.seen.status != "running":
         return None
     if row.seen.paused:

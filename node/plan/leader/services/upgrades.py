@@ -181,7 +181,8 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
         message = find_problem(plan, _begun(slots)) or _progress(plan, service, slots)
         set_status(plan, service, service.state, message, stuck_rollback_advice(plan, service, _begun(slots)))
         # A rollback also gets stuck by time alone.
-        return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
+        is_timed = service.state == "rolling-back" and not service.is_stuck
+        return "next plan" if is_timed or _is_on_probation(plan, service, upgrade, _begun(swapping)) else "change"
     if service.state == "upgrading" and (monitored := monitoring_message(plan, upgrade, _begun(slots))):
         set_status(plan, service, service.state, f"{_progress(plan, service, slots)}; {monitored}")
         return "next plan"
@@ -200,8 +201,15 @@ def _swap(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: Iterable
     """Stop or remove the other container of each slot whose wanted container is ready for that."""
     for slot in slots:
         wanted, other = slot.wanted, slot.other
+        if wanted and _is_on_probation(plan, service, upgrade, [wanted]):
+            continue
         if wanted and other and _has_to_go(service, other) and _may_stop(plan, upgrade, wanted, other):
             plan.emit(_stop(service, other))
+
+
+def _is_on_probation(plan: PlanBuilder, service: Service, upgrade: Upgrade, new: list[Container]) -> bool:
+    """Whether a container that has started first is still monitored, so that its predecessor must keep running."""
+    return service.state == "upgrading" and upgrade.start_first and bool(monitoring_message(plan, upgrade, new))
 
 
 def _next_batch(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> list[Slot]:

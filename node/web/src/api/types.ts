@@ -793,6 +793,7 @@ export interface Environment extends Resource {
   readonly previousExternalId: string | null;
   readonly rancherCompose: string;
   readonly redeploy: Redeploy | null;
+  readonly release: ReleaseSummary | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly startOnCreate: boolean | null;
@@ -810,6 +811,7 @@ export interface EnvironmentUpgrade extends Resource {
   readonly environment: Readonly<Record<string, string>>;
   readonly externalId: string;
   readonly rancherCompose: string;
+  readonly releaseKey: string | null;
 }
 
 export interface EtcdRecovery extends Resource {
@@ -1639,7 +1641,7 @@ export interface Problem extends Resource {
   readonly advice: string | null;
   readonly affects: readonly string[];
   readonly cause: string | null;
-  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "container-failed" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
+  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "container-failed" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
   readonly severity: "critical" | "warning" | "notice";
   readonly since: string | null;
   readonly sinceTS: number | null;
@@ -1863,6 +1865,41 @@ export interface RejoinInput extends Resource {
   readonly joinInfo: string | null;
 }
 
+export interface Release extends Resource {
+  readonly author: string | null;
+  readonly changes: readonly string[];
+  readonly commit: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly key: string | null;
+  readonly log: readonly string[];
+  readonly message: string | null;
+  readonly number: number;
+  readonly restores: number | null;
+  readonly services: readonly unknown[];
+  readonly state: "deploying" | "succeeded" | "rolling-back" | "failed" | "superseded";
+}
+
+export interface ReleaseInput extends Resource {
+  readonly commit: string | null;
+  readonly isolated: boolean | null;
+  readonly key: string | null;
+  readonly steps: readonly ReleaseStep[];
+}
+
+export interface ReleaseStep extends Resource {
+  readonly action: "activate" | "remove" | "setservicelinks" | "update" | "upgrade";
+  readonly input: unknown | null;
+  readonly serviceId: string;
+}
+
+export interface ReleaseSummary extends Resource {
+  readonly key: string | null;
+  readonly message: string | null;
+  readonly number: number;
+  readonly state: "deploying" | "succeeded" | "rolling-back" | "failed" | "superseded";
+}
+
 export interface RemoveImageInput extends Resource {
   readonly image: string;
 }
@@ -1870,6 +1907,12 @@ export interface RemoveImageInput extends Resource {
 export interface RestartPolicy extends Resource {
   readonly maximumRetryCount: number;
   readonly name: string;
+}
+
+export interface RestoreReleaseInput extends Resource {
+  readonly downgrade: boolean;
+  readonly key: string | null;
+  readonly number: number | null;
 }
 
 export interface ResumePlan extends Resource {

@@ -93,14 +93,14 @@ async def test_upgrade_changes_the_services_that_differ_until_it_ends(action: st
     assert services(replica)["web"].launch.image == f"web:{tag}"
 
 
-async def test_second_upgrade_goes_forward_and_its_rollback_leads_to_the_files_before_both() -> None:
+async def test_second_upgrade_goes_forward_and_its_rollback_leads_to_the_files_that_served_last() -> None:
     replica, client, stack = await shop(startOnCreate=True)
     for tag in ("2", "3"):
         await client.post(f"{STACKS}/{stack['id']}?action=upgrade", {"environment": {"TAG": tag}})
         assert services(replica)["web"].launch.image == f"web:{tag}"
     found = (await client.post(f"{STACKS}/{stack['id']}?action=rollback")).body
-    assert (found["state"], found["environment"]) == ("active", {"TAG": "1"})
-    assert services(replica)["web"].launch.image == "web:1"
+    assert (found["state"], found["environment"]) == ("active", {"TAG": "2"})
+    assert services(replica)["web"].launch.image == "web:2"
 
 
 async def test_upgrade_keeps_the_variables_that_it_does_not_name() -> None:

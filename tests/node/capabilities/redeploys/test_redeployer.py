@@ -41,6 +41,8 @@ class Shop:
         self.registry_error: str | None = None
         self.has_tags = True
         self.url = ""
+        self.faults: dict[str, dict[str, Any]] = {}
+        """What hosts report of the containers with a certain `user`, or of a certain image."""
 
     def service(self, name: str) -> Service:
         return next(row for row in self.replica.state.services.values() if row.name == name)
@@ -74,9 +76,11 @@ class Shop:
     def _observe(self, row: Container) -> c.Observation:
         seen = seen_as_wanted(row)
         if row.build == UNRESOLVED:
-            seen = replace(row.seen, build=build(self.tags[row.launch.image]))
+            seen = replace(row.seen, build=build(self.tags.get(row.launch.image, 1)))
         elif row.build == build(BROKEN) and row.desired == "running":
-            seen = replace(seen, status="exited", exit_code=1)
+            seen = replace(seen, status="exited", exit_code=1, starts=row.seen.starts + 1, started=self.replica.now)
+        elif row.desired == "running":
+            seen = replace(seen, **self.faults.get(row.launch.user or row.launch.image, {}))
         return c.Observation(container_id=row.id, seen=seen)
 
 
@@ -109,7 +113,7 @@ async def test_each_push_upgrades_only_its_service_and_a_broken_one_returns_to_t
             assert (answer.status, states(answer)) == (200, {"app": "upgraded", "db": "unchanged"})
             assert shop.runs("app", shop.tags["app"])
         assert states(await shop.call())["app"] == "unchanged"
-        assert (await shop.client.post(f"{SCOPE}/services/1s2/?action=rollback")).status == 202
+        assert (await shop.client.post(f"{SCOPE}/environments/1e1/?action=restorerelease")).status == 202
         await trio.sleep(20)
         assert shop.runs("app", 3)
         assert (await shop.call()).status == 200
@@ -178,8 +182,8 @@ async def test_pace_is_that_of_the_files_or_of_the_last_upgrade(autojump_clock: 
         await trio.sleep(20)
         shop.tags["app"] = 2
         await shop.call()
-        assert (upgrade := shop.service("app").upgrade) is not None
-        assert (upgrade.batch_size, upgrade.start_first, upgrade.previous_builds) == (2, True, {"app": build(1)})
+        assert (pace := shop.service("app").pace) is not None
+        assert (pace.batch_size, pace.start_first, shop.runs("app", 2)) == (2, True, True)
 
 
 async def test_calls_during_an_upgrade_share_one_more_redeploy_and_few_entries(autojump_clock: MockClock) -> None:

@@ -45,6 +45,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         cluster.problems_of_cluster(state, view, now),
         hosts.problems_of_alarms(state, view),
         services.problems_of_services(state, view, census, outages, now),
+        services.problems_of_releases(state),
         cluster.problems_of_certificates(state, view, now),
         cluster.problems_of_receivers(state),
         cluster.problems_of_volume_backups(state, now),

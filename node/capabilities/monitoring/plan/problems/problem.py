@@ -23,7 +23,7 @@ A `notice` is only advice: it causes no alert, and the cluster counts as well.
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
-    "server-errors",
+    "server-errors", "release-failed",
     "container-failed", "no-spare-voter", "certificate", "backup", "machine", "quota", "receiver", "alarm",
 ]  # fmt: skip
 """The kinds of problems in display order: causes before their effects."""
@@ -32,7 +32,9 @@ ProblemKind = Literal[
 class ProblemSubject(msgspec.Struct, frozen=True, gc=False):
     """The resource that a problem is about."""
 
-    type: Literal["cluster", "project", "host", "service", "container", "certificate", "domain", "machine"]
+    type: Literal[
+        "cluster", "project", "host", "environment", "service", "container", "certificate", "domain", "machine"
+    ]
     """The resource type, as the API names it."""
     id: int | None
     """The resource's numeric id; None for the cluster and for a domain."""

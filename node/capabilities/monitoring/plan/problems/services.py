@@ -18,7 +18,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
     Severity,
     abbreviate_names,
 )
-from node.model import Container, Service, State
+from node.model import Container, Service, Stack, State
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
@@ -151,6 +151,38 @@ def problems_of_services(
                 yield _server_errors(state, service, errors_since[service.id])
 
 
+def problems_of_releases(state: State) -> Iterator[Problem | None]:
+    """Yield a problem for each stack whose latest release or redeploy has failed; at None the caller may pause."""
+    for stack in (each for each in state.stacks.values() if each.releases or each.redeploy):
+        failure = _last_failure(stack) if stack.state == "active" else None
+        yield failure and Problem(
+            key=f"release-{stack.id}",
+            kind="release-failed",
+            severity="warning",
+            environment_id=stack.environment_id,
+            subject=ProblemSubject("environment", stack.id, stack.name),
+            what=failure[0],
+            since=failure[1],
+            advice=f"see `node stack releases {stack.name}`, and deploy again{_way_back(stack)}",
+        )
+
+
+def _way_back(stack: Stack) -> str:
+    can_settle = stack.good_releases and stack.releases[-1].state != "succeeded"
+    return f", or settle for the last good release with `node stack rollback {stack.name}`" if can_settle else ""
+
+
+def _last_failure(stack: Stack) -> tuple[str, int] | None:
+    """Return the description and time of a failure that no later release has followed."""
+    release, redeploy = next(reversed(stack.releases), None), stack.redeploy
+    if release is not None and release.state in ("rolling-back", "failed"):
+        return f"release {release.number} of {stack.name} has failed: {release.message}", release.began
+    if redeploy is None or redeploy.ended is None or (release is not None and release.began >= redeploy.ended):
+        return None
+    failed = [f"{each.name}: {each.message}" for each in redeploy.steps.values() if each.status == "failed"]
+    return (f"the redeploy of {stack.name} has failed: {failed[0]}", redeploy.ended) if failed else None
+
+
 def _traffic_alarms(state: State, view: LocalView) -> tuple[dict[int, tuple[int, int]], dict[int, int]]:
     """Return two maps by service id: (start time, port) of refused connections, and the start time of server errors."""
     refusing: dict[int, tuple[int, int]] = {}
@@ -192,6 +224,8 @@ def _refused(state: State, service: Service, since: int, port: int) -> Problem:
 def _server_errors(state: State, service: Service, since: int) -> Problem:
     name = _name_of(state, service)
     advice = f"see `node logs {name}`" + (f", or `node service rollback {name}`" if service.state == "upgraded" else "")
+    if service.state != "upgraded" and len((stack := state.stacks[service.stack_id]).good_releases) > 1:
+        advice += f", or `node stack rollback {stack.name}`"
     what = "answers most requests with a server error (5xx)"
     return _problem(state, service, "server-errors", "critical", what, advice, since=since)
 

@@ -30,7 +30,7 @@ const words = speak(
     notKept: "Corral does not keep the answers. Copy the generated passwords that you need.",
     grant: "I trust this template with these privileges",
     needsGrant: "Confirm the privileges first",
-    kept: "The old containers are kept until you finish the upgrade, so you can roll back.",
+    kept: "If the upgrade fails, it is rolled back. You can also roll it back later, among the stack's releases.",
   },
   {
     launch: "启动",
@@ -45,7 +45,7 @@ const words = speak(
     notKept: "Corral 不保存这些答案。请复制你需要的已生成密码。",
     grant: "我信任此模板并授予这些特权",
     needsGrant: "请先确认特权",
-    kept: "旧容器会保留到你完成升级为止，因此可以回滚。",
+    kept: "升级失败时会自动回滚。之后你也可以在应用栈的发布记录中回滚。",
   },
 );
 
@@ -117,7 +117,7 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
     rancherCompose: version.files["rancher-compose.yml"],
     externalId: version.externalId,
     environment: answers,
-    ...(stack ? { abandonData } : { name, startOnCreate: true }),
+    ...(stack ? { abandonData, releaseKey: stack.actions["release"] && "catalog" } : { name, startOnCreate: true }),
   };
   const url = stack ? stack.actions["upgrade"] : listUrl("environments");
   const lack = !url ? words.busy : !isCurrent ? common.loading : findLack(name, questions, answers);
@@ -154,7 +154,7 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
         <>
           <Plan planned={planned} said={action[1]} grant={grant} warnings={version.warnings} stackName={name} />
           <AbandonData error={planned.error} value={abandonData} onChange={setAbandonData} />
-          {stack && <p class="soft">{words.kept}</p>}
+          {stack?.actions["release"] && <p class="soft">{words.kept}</p>}
         </>
       }
     >

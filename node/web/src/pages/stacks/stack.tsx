@@ -28,6 +28,7 @@ import { otherKinds, ServiceMenu, servicePath } from "../services/service-menu.t
 import { Ways } from "../services/service-upgrade.tsx";
 import { Compose } from "./stack-compose.tsx";
 import { DeleteStack, StopStack, stackWords, ToggleIsolation } from "./stack-dialogs.tsx";
+import { LatestRelease, Releases, releaseWords } from "./stack-releases.tsx";
 import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 
 const words = speak(
@@ -82,12 +83,16 @@ export default function StackPage({ params }: PageProps) {
       <Head stack={stack} services={services} />
       <StackOrigin stack={stack} />
       <NewPasswords stack={stack} />
-      <Upgrades stack={stack} services={services} />
+      <LatestRelease stack={stack} />
+      {!["deploying", "rolling-back"].includes(stack.release?.state ?? "") && (
+        <Upgrades stack={stack} services={services} />
+      )}
       <Warnings texts={stack.warnings ?? []} />
       <Tabs
         label={words.parts}
         tabs={[
           { id: "list", label: common.services, show: () => <Services services={services} /> },
+          !!stack.release && { id: "releases", label: releaseWords.title, show: () => <Releases stack={stack} /> },
           { id: "graph", label: words.graph, show: () => <ServiceGraph services={services} /> },
           !!stack.actions["exportconfig"] &&
             !services.some(isBuiltIn) && { id: "compose", label: "Compose", show: () => <Compose stack={stack} /> },

@@ -58,10 +58,14 @@ def test_full_log_takes_only_what_hosts_and_the_leader_need_and_what_removes(kin
 
 def test_all_that_hosts_and_planners_make_goes_on_when_the_log_is_full() -> None:
     files = {file for each in MADE_BY_HOSTS for file in NODE.glob(each)}
+    # These commands are only parts of an AdvanceRelease.
+    files -= {NODE / "capabilities/redeploys" / each for each in ("releases.py", "rollbacks.py")}
+    assert not is_refused(c.AdvanceRelease)
     # A redeploy acts for a person, one command at a time, and tells them of a refusal.
     made = set[str]().union(*map(commands_made_in, files - {NODE / "capabilities/redeploys/plan.py"}))
     made |= commands_made_in(NODE / "capabilities/redeploys/plan.py") - {
         "CreatePullTask",
+        "DeployRelease",
         "UpgradeService",
         "FinishUpgrade",
     }

@@ -158,12 +158,9 @@ def test_failed_migration_leaves_the_upgrade_before_it_as_it_was(tries: int) -> 
     world = upgraded_twice(tries=tries)
     serving = world.serving(1)
     end_job(world, 3)
-    assert go_on(world) == ("upgraded", ["new"])
+    assert go_on(world) == ("active", ["new"])
     assert (world.serving(1), world.state.services[1].launch.user) == (serving, "new")
     assert "exited with code 3" in world.state.services[1].upgrade_failure
-    assert world.try_(RollBackUpgrade(id=1))
-    go_on(world)
-    assert go_on(world) == ("active", [None])
 
 
 def test_failed_migration_brings_back_the_container_that_a_failed_upgrade_has_stopped() -> None:
@@ -171,19 +168,19 @@ def test_failed_migration_brings_back_the_container_that_a_failed_upgrade_has_st
     assert world.try_(RollBackUpgrade(id=1))
     go_on(world)
     assert world.try_(UpgradeService(id=1, launch=launch(user="bad"), skip_dependencies=("DB",)))
-    assert go_on(world) == ("upgraded", [None, "bad"])
+    assert go_on(world) == ("upgraded", ["new", "bad"])
     (bad,) = world.serving(1)
     world.state = report(world.state, bad, replace(bad.seen, status="exited", exit_code=1))
     assert world.try_(UpgradeService(id=1, launch=launch(user="mended")))
     end_job(world, 3)
-    assert go_on(world) == ("active", [None])
+    assert go_on(world) == ("active", ["new"])
     assert world.serving(1)
 
 
 def test_second_upgrade_that_waits_gives_way_so_that_a_lost_container_is_replaced() -> None:
     world = upgraded_twice()
     world.dead = {world.live(1)[0].host_id or 0}
-    assert go_on(world) == ("upgraded", ["new"])
+    assert go_on(world) == ("active", ["new"])
     assert world.live(1)[0].host_id not in world.dead
 
 

@@ -526,7 +526,7 @@ def test_upgrade_takes_the_place_of_a_failed_one_and_rolls_back_to_the_same_old_
 @pytest.mark.parametrize("second_for", [0, 1, 60])
 @pytest.mark.parametrize("first_for", [1, 60])
 @pytest.mark.parametrize("fields", [{}, {"retain_ip": True}, {"launch": launch(ports=("8088:80/tcp",))}])
-def test_rollback_of_two_upgrades_leads_to_the_last_finished_version_on_the_same_hosts(
+def test_rollback_of_two_upgrades_leads_to_the_last_complete_version_on_the_same_hosts(
     fields: dict[str, Any], first_for: int, second_for: int
 ) -> None:
     cluster = Cluster(scale=3, **fields)
@@ -535,6 +535,8 @@ def test_rollback_of_two_upgrades_leads_to_the_last_finished_version_on_the_same
         wanted = msgspec.structs.replace(wanted, ports=cluster.state.services[1].launch.ports)
         cluster.do(UpgradeService(id=1, launch=wanted, interval_ms=INTERVAL))
         cluster.run(seconds)
+    if first_for == 60:
+        before = {(number, host, NEW.image) for number, host, _ in before}
     cluster.do(RollBackUpgrade(id=1))
     assert cluster.run() == "active"
     assert {(row.number, row.host_id, row.launch.image) for row in cluster.rows} == before

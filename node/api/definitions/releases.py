@@ -1,0 +1,234 @@
+"""The API of releases: a stack's actions `release` and `restorerelease`, and the entries of its link `releases`.
+
+The steps of a release are ordinary actions on services. They are authorized and validated as if they were sent one by
+one, and are then applied together.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple, get_args
+
+import trio
+from msgspec.structs import replace
+
+from node import commands as c
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
+from node.capabilities.redeploys.rollbacks import StackView, plan_rollback, rollback_target
+from node.compose.project import HASH
+from node.http.server.errors import ApiError
+from node.model import Release, ReleasedService, ReleaseState, Service, Stack
+from node.state.launch_history import version_numbered
+from node.state.tables.releases import differing_fields, latest_number, snapshot_service, supports_releases
+from node.state.units import launches_of
+
+RELEASE_KEY = define(
+    "string",
+    CREATE | NULLABLE,
+    max_length=64,
+    valid_chars="a-zA-Z0-9-",
+    description="a unique identifier of your choice, by which you find the release in the stack's `releases`",
+)
+
+
+class ReleaseRow(NamedTuple):
+    """A release with its stack."""
+
+    stack: Stack
+    release: Release
+
+
+def can_release(call: Call, stack: Stack) -> bool:
+    """Return whether a stack can be deployed by releases."""
+    rows = call.index.services_of_stack.get(stack.id, ())
+    return supports_releases(call.state, sum(each.removed is None for each in rows))
+
+
+def release_summary(release: Release) -> Values:
+    """Return the fields of a release that its stack shows too."""
+    return {
+        "number": release.number,
+        "key": release.key or None,
+        "state": release.state,
+        "message": release.message or None,
+    }
+
+
+def _values(call: Call, row: ReleaseRow) -> Values:
+    stack, release = row
+    earlier = next((each.services for each in stack.good_releases if each.number < release.number), ())
+    before, names = {each.id: each for each in earlier}, {each.name for each in release.services}
+    changes = (_describe_change(call, before.get(each.id), each) for each in release.services)
+    return release_summary(release) | {
+        "author": release.who or None,
+        "changes": [*filter(None, changes), *(f"{each.name}: stopped" for each in earlier if each.name not in names)],
+        "commit": release.commit or None,
+        "created": release.began,
+        "log": list(release.log),
+        "restores": release.restores or None,
+        "services": [_service_values(call.state.services.get(each.id), each) for each in release.services],
+    }
+
+
+def _service_values(row: Service | None, released: ReleasedService) -> Values:
+    return {
+        "id": format_id("service", released.id),
+        "name": released.name,
+        "version": released.version,
+        "images": released.images,
+        "secrets": list(released.secrets),
+        "drift": [] if row is None else differing_fields(released, snapshot_service(row, {})),
+    }
+
+
+def _describe_change(call: Call, old: ReleasedService | None, new: ReleasedService) -> str:
+    """Name what a release has changed in a service.  The values of settings are left out, as they may be passwords."""
+    if old is None:
+        return f"{new.name}: started"
+    parts = [
+        f"image {name}"
+        for name, digest in new.images.items()
+        if name not in old.images or digest not in ("", old.images[name])
+    ]
+    for name in differing_fields(old, new):
+        if name == "version":
+            parts += _launch_changes(call.state.services.get(new.id), old.version, new.version)
+        else:
+            parts.append(f"scale {old.settings.scale} → {new.settings.scale}" if name == "scale" else name)
+    return f"{new.name}: {', '.join(dict.fromkeys(parts))}" if parts else ""
+
+
+def _launch_changes(row: Service | None, *numbers: int) -> Iterator[str]:
+    old, new = (row and version_numbered(row, each) for each in numbers)
+    if old is None or new is None:
+        yield "containers"
+        return
+    for pair in zip(launches_of(old.launch, old.sidekicks), launches_of(new.launch, new.sidekicks), strict=False):
+        one, other = (replace(each, image_uuid="", labels=each.labels | {HASH: ""}) for each in pair)
+        names = (name for name in one.__struct_fields__ if getattr(one, name) != getattr(other, name))
+        yield from ("files or secrets" if name == "secrets" else name.replace("_", " ") for name in names)
+
+
+def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
+    """Return the command of the action `release`."""
+
+    async def build(access: object) -> c.DeployRelease:
+        changes, retired = list[c.ServiceCommand](), []
+        for command in data["steps"]:
+            await trio.lowlevel.checkpoint()
+            if not isinstance(command, c.ServiceCommand):
+                raise ApiError("InvalidOption", "a release upgrades services only in place", field="steps")
+            row = call.state.services[command.id]
+            # A stopped container keeps its ports, which a renamed service needs.
+            has_ports = any(each.ports for each in launches_of(row.launch, row.sidekicks))
+            if isinstance(command, c.RemoveService) and not has_ports:
+                retired.append(row.id)
+            else:
+                changes.append(command)
+        return c.DeployRelease(
+            id=stack.id,
+            key=data.get("key") or call.new_uuid(),
+            commit=data.get("commit") or "",
+            changes=tuple(changes),
+            retired=tuple(retired),
+            is_isolated=data.get("isolated"),
+        )
+
+    return build
+
+
+def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
+    """Return the command of the action `restorerelease`: a new release with the configuration of an earlier one."""
+    view, number = StackView(call.state, stack), data.get("number")
+    named = (each for each in stack.good_releases if each.number == number)
+    if (target := rollback_target(view) if number is None else next(named, None)) is None:
+        which = "earlier release" if number is None else f"release {number}"
+        detail = f"stack {stack.name} has no {which} that has succeeded: see `node stack releases {stack.name}`"
+        raise ApiError("Conflict", detail, field="number")
+    plan = plan_rollback(view, target, None, downgrades=bool(data.get("downgrade")))
+    if plan.obstacles:
+        detail = f"release {target.number} cannot be restored, since {'; '.join(plan.obstacles[:5])}"
+        raise ApiError("Conflict", f"{detail}: deploy its files instead")
+    if plan.kept:
+        detail = f"release {target.number} gives {', '.join(plan.kept)} an image that is not the last to have run on"
+        detail += " the data, and that may fail to read it or damage it"
+        raise ApiError("Conflict", detail, field="downgrade", extra={"release": target.number})
+    return c.DeployRelease(
+        id=stack.id,
+        key=data.get("key") or call.new_uuid(),
+        commit=target.commit,
+        changes=tuple(plan.changes),
+        restores=target.number,
+        after=latest_number(stack),
+    )
+
+
+_SUMMARY_FIELDS = {
+    "key": define("string", NULLABLE, description="null if it only records changes that were made without a release"),
+    "message": define("string", NULLABLE, description="why it has not succeeded"),
+    "number": define("int"),
+    "state": define("enum", options=get_args(ReleaseState)),
+}
+RELEASES = (
+    Definition(
+        id="releaseSummary", plural="releaseSummaries", fields=_SUMMARY_FIELDS, acl={"admin": "", "project": ""}
+    ),
+    Definition(
+        id="release",
+        plural="releases",
+        fields={
+            **_SUMMARY_FIELDS,
+            "author": define("string", NULLABLE),
+            "changes": define("array[string]", description="how it differs from the last good release before it"),
+            "commit": define("string", NULLABLE),
+            "created": define("date"),
+            "log": define("array[string]", is_private=True, description="the last output of the failed container"),
+            "restores": define("int", NULLABLE, description="the number of the release to which it rolls back"),
+            "services": define(
+                "array[json]",
+                description="`id`, `name`, `version`, `images`, `secrets`, and in `drift` what differs now",
+            ),
+        },
+        acl={"admin": "", "project": ""},
+        identify=lambda row: None,
+        values=_values,
+        is_ephemeral=True,
+    ),
+    Definition(
+        id="releaseStep",
+        plural="releaseSteps",
+        fields={
+            "action": define(
+                "enum", CREATE | REQUIRED, options=("activate", "remove", "setservicelinks", "update", "upgrade")
+            ),
+            "input": define("json", CREATE | NULLABLE, is_private=True, description="the input of that action"),
+            "serviceId": define("string", CREATE | REQUIRED, max_length=32),
+        },
+        acl={"admin": "c", "project": "c"},
+    ),
+    Definition(
+        id="releaseInput",
+        plural="releaseInputs",
+        fields={
+            "commit": define("string", CREATE | NULLABLE, max_length=80, valid_chars="a-z0-9-"),
+            "isolated": define("boolean", CREATE | NULLABLE),
+            "key": RELEASE_KEY,
+            "steps": define("array[releaseStep]", CREATE),
+        },
+        acl={"admin": "c", "project": "c"},
+    ),
+    Definition(
+        id="restoreReleaseInput",
+        plural="restoreReleaseInputs",
+        fields={
+            "downgrade": define(
+                "boolean", CREATE, description="whether earlier images may run on data that later ones have used"
+            ),
+            "key": RELEASE_KEY,
+            "number": define("int", CREATE | NULLABLE, min=1, description="by default the release that served last"),
+        },
+        acl={"admin": "c", "project": "c"},
+    ),
+)
+"""The request and response types of releases."""

@@ -1,0 +1,207 @@
+"""Decides the outcome of a stack's open release: whether it serves, has failed for certain, or needs more time.
+
+Pure. All times are taken from the state, so a change of leader does not matter. Only the services that the release has
+changed are judged, and an unrelated failure does not undo a fix. The progress deadline follows Nomad's deployments.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from node import commands as c
+from node.capabilities.redeploys.rollbacks import StackView, is_completed_job, may_convert_data, plan_rollback
+from node.model import STEADY_MS, Container, Release, Service
+from node.state.builds import is_current_version
+from node.state.jobs import has_ended, is_job
+from node.state.rules.affinity import is_global
+from node.state.service_states import STATE_TRAITS
+from node.state.tables.health import is_container_failing, is_container_ready, is_still_initializing, unhealthy_reason
+
+DEADLINE_MS = 300_000
+"""Time without progress after which a release fails, unless it waits for a pull, a job or a first import."""
+LONGEST_MS = 3_600_000
+"""Time without progress after which a release fails in any case.  A first import is then left to go on."""
+STUCK_MS = 30_000
+"""Time without progress after which a release fails if no host has room for one of its containers."""
+GRACE_MS = 8000
+"""How long a container may fail to start, and how long it may crash after another service has come up."""
+MAX_STARTS = 3
+"""Number of starts after which a container that exits again is in a crash loop."""
+
+
+class ReleaseStep(NamedTuple):
+    """The next step of a release."""
+
+    command: c.AdvanceRelease
+    culprit: Container | None = None
+    """The container that made the release fail, whose log is to be added to the command."""
+
+
+class _Failure(NamedTuple):
+    why: str
+    culprit: Container | None = None
+
+
+def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | None:
+    """Return the next step of the open `release`, or None if it has to wait. `now` is in Unix milliseconds."""
+    step = c.AdvanceRelease(id=view.stack.id, number=release.number, state=release.state, message=release.message)
+    watched = [view.services[each] for each in release.watched if each in view.services]
+    confirmations = tuple(c.FinishUpgrade(id=row.id) for row in watched if row.state == "upgraded")
+    if release.state == "rolling-back":
+        return _end_rollback(view, release, watched, replace(step, state="failed", changes=confirmations), now)
+    if why := _find_intervention(view, release):
+        return ReleaseStep(replace(step, state="superseded", message=why))
+    if any(row.state == "deactivating" for row in watched) and now - release.progressed_at < DEADLINE_MS:
+        return None
+    watched = [row for row in watched if STATE_TRAITS[row.state].runs and row.id not in release.retired]
+    waiting = [row for row in watched if not _serves(view, row, now) or _is_withdrawn(row, release)]
+    if not waiting:
+        removals = (c.RemoveService(id=each) for each in release.retired if each in view.services)
+        return ReleaseStep(replace(step, state="succeeded", changes=(*confirmations, *removals)))
+    if (ready := sum(is_container_ready(each) for row in watched for each in view.present(row))) > release.ready:
+        return ReleaseStep(replace(step, ready=ready))
+    failure = _find_broken_container(view, release, waiting, now) or _find_stuck_service(view, release, waiting, now)
+    return failure and ReleaseStep(_roll_back(view, release, replace(step, message=failure.why)), failure.culprit)
+
+
+def _find_intervention(view: StackView, release: Release) -> str | None:
+    """Say which service a user has taken over.  The release then ends, since a rollback would undo the user's work."""
+    for each in (each for each in release.services if each.id in release.watched):
+        row = view.services.get(each.id)
+        if row is None or not STATE_TRAITS[row.state].runs:
+            return f"{each.name} was stopped or removed meanwhile"
+        is_changed = row.version_stamp != each.version_stamp or row.state in ("canceling-upgrade", "canceled-upgrade")
+        if is_changed and not row.upgrade_failure:
+            return f"the upgrade of {each.name} was canceled, rolled back or replaced by another"
+    return None
+
+
+def _is_withdrawn(row: Service, release: Release) -> bool:
+    """Whether the planner has rolled back a service's upgrade, as its own settings or a failed dependency demand."""
+    return any(each.id == row.id and each.version_stamp != row.version_stamp for each in release.services)
+
+
+def _serves(view: StackView, service: Service, now: int) -> bool:
+    """Whether a service has all its containers ready; a global service, those on the hosts that are up."""
+    rows = [row for row in view.present(service) if _is_up(view, row) or has_ended(row)]
+    stopped = (
+        row for row in view.containers[service.id] if not row.starts_by_itself and is_current_version(service, row)
+    )
+    needed = min(1, service.scale) if is_global(service.launch.labels) else service.scale
+    if service.state not in ("active", "upgraded") or len({row.deployment_unit for row in (*rows, *stopped)}) < needed:
+        return False
+    if is_completed_job(view, service) and any(is_job(row) and not has_ended(row) for row in rows):
+        return False
+    return all(is_container_ready(row) and _is_steady(row, now) for row in rows)
+
+
+def _is_up(view: StackView, row: Container) -> bool:
+    return row.host_id is not None and view.state.hosts[row.host_id].up
+
+
+def _unrequested_starts(row: Container) -> int:
+    return row.seen.starts - row.restarts_wanted
+
+
+def _is_steady(row: Container, now: int) -> bool:
+    """Whether a container has run for long enough.  A quick restart shows only in the time that its host reports."""
+    needed = GRACE_MS if _unrequested_starts(row) > 1 else STEADY_MS
+    return has_ended(row) or all(abs(now - (at or 0)) >= needed for at in (row.since, row.seen.started))
+
+
+def _find_broken_container(view: StackView, release: Release, waiting: Sequence[Service], now: int) -> _Failure | None:
+    """Find a container that will not recover.  Many programs fail until their database is up, and get time for that."""
+    rows = [row for each in waiting for row in view.present(each) if _is_up(view, row) and not row.seen.quiesced_for]
+    starting = {row.service_id for row in rows if _is_starting(row)}
+    for row in rows:
+        seen, is_alone = row.seen, len(release.watched) == 1
+        had_chance = is_alone or (seen.started or 0) >= release.progressed_at + GRACE_MS
+        if has_ended(row) and seen.exit_code:
+            return _Failure(f"{row.title} failed with exit code {seen.exit_code}", row)
+        if not is_container_failing(row) or starting - {row.service_id}:
+            continue
+        if seen.status == "exited" and _unrequested_starts(row) >= MAX_STARTS and had_chance:
+            hint = "" if seen.exit_code else ' (a job that may end needs `restart: "no"`)'
+            return _Failure(f"{row.title} keeps exiting with code {seen.exit_code}{hint}", row)
+        if now - max(row.since or 0, release.progressed_at) < GRACE_MS:
+            continue
+        if seen.status == "error" or seen.step_failed:
+            return _Failure(f"{row.title} cannot start: {seen.message}")
+        if seen.status == "running" and not _may_be_importing(view, row):
+            return _Failure(f"{row.title} is unhealthy: {unhealthy_reason(row)}", row)
+    return None
+
+
+def _is_starting(row: Container) -> bool:
+    return _unrequested_starts(row) <= 1 and not is_container_ready(row) and not is_container_failing(row)
+
+
+def _may_be_importing(view: StackView, row: Container) -> bool:
+    is_first_run = row.seen.status == "running" and _unrequested_starts(row) <= 1 and not is_container_ready(row)
+    unit = (each for each in view.containers[row.service_id or 0] if each.deployment_unit == row.deployment_unit)
+    return (
+        is_first_run and is_still_initializing(row, unit) and may_convert_data(view, view.services[row.service_id or 0])
+    )
+
+
+def _may_take_long(view: StackView, row: Container, awaited: set[str]) -> bool:
+    service = view.services[row.service_id or 0]
+    is_awaited_job = is_job(row) and (service.name.lower() in awaited or is_completed_job(view, service))
+    is_working = row.seen.status == "running" and (is_awaited_job or row.seen.health == "starting")
+    is_first_try = _unrequested_starts(row) <= 1 and _is_up(view, row)
+    return is_first_try and (row.seen.status == "pulling" or is_working or _may_be_importing(view, row))
+
+
+def _find_stuck_service(view: StackView, release: Release, waiting: Sequence[Service], now: int) -> _Failure | None:
+    names = {name.lower() for row in waiting for name in (row.name, *row.depends_on)}
+    rows = [row for each in view.services.values() if each.name.lower() in names for row in view.present(each)]
+    awaited = {name.lower() for row in waiting for name, until in row.depends_on.items() if until == "completed"}
+    first_runs = (row.since or 0 for row in rows if _unrequested_starts(row) == 1 and row.service_id in release.watched)
+    idle = now - max(release.progressed_at, *first_runs, 0)
+    is_busy = idle < LONGEST_MS and any(_may_take_long(view, row, awaited) for row in rows)
+    for service in sorted(waiting, key=lambda each: not view.present(each)):
+        if _is_withdrawn(service, release):
+            return _Failure(f"{service.name}: {service.upgrade_failure}")
+        pauses = service.upgrade.interval_ms + service.upgrade.monitor_ms if service.upgrade else 0
+        if not is_busy and idle >= (STUCK_MS if service.is_stuck else DEADLINE_MS) + pauses:
+            unready = next((row for row in view.present(service) if not is_container_ready(row)), None)
+            why = f"{service.name} has made no progress for {idle // 1000} s: {service.message or service.state}"
+            return _Failure(why, unready)
+    return None
+
+
+def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.AdvanceRelease:
+    good = next(iter(view.stack.good_releases), None)
+    if good is None:
+        confirmations = (c.FinishUpgrade(id=row.id) for row in view.services.values() if row.state == "upgraded")
+        return replace(
+            step, state="failed", changes=tuple(each for each in confirmations if each.id in release.watched)
+        )
+    plan = plan_rollback(view, good, release.watched, downgrades=False)
+    exceptions = [f"{name} keeps its new image, which has started on its data" for name in plan.kept] + plan.obstacles
+    outcome = f"rolled back to release {good.number}" + (f", but {'; '.join(exceptions)}" if exceptions else "")
+    return replace(step, state="rolling-back", message=f"{step.message}; {outcome}", changes=tuple(plan.changes))
+
+
+def _end_rollback(
+    view: StackView, release: Release, watched: Sequence[Service], step: c.AdvanceRelease, now: int
+) -> ReleaseStep | None:
+    waiting = [row for row in watched if STATE_TRAITS[row.state].runs and not _serves(view, row, now)]
+    hopeful = [row for row in waiting if not row.is_stuck and not any(map(_has_failed, view.present(row)))]
+    if hopeful and now - release.progressed_at < DEADLINE_MS:
+        return None
+    names = ", ".join(row.name for row in waiting)
+    return ReleaseStep(replace(step, message=step.message + (names and f"; not serving: {names}")))
+
+
+def _has_failed(row: Container) -> bool:
+    return is_container_failing(row) or (has_ended(row) and bool(row.seen.exit_code))
+
+
+def give_up(step: c.AdvanceRelease, refusal: str) -> c.AdvanceRelease:
+    """Return the command that ends a release whose next `step` the state machine has refused."""
+    why = step.message.rpartition("; rolled back to")[0] if step.state == "rolling-back" else step.message
+    what = "rolled back" if step.state == "rolling-back" else "finished"
+    message = "; ".join(filter(None, (why, f"it could not be {what}: {refusal}")))
+    return replace(step, state="failed", message=message, changes=())

@@ -1,0 +1,226 @@
+"""Plans the commands that take a stack back to one of its releases, automatically or at a user's request.  Pure.
+
+A rollback never removes a service, abandons a volume or runs a completed job again: an old migration may fail on a new
+schema. It gives a service an earlier image only with consent once a newer one has started on the service's data.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import takewhile
+
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import (
+    STEADY_MS,
+    Container,
+    LaunchVersion,
+    Release,
+    ReleasedService,
+    Secret,
+    Service,
+    Stack,
+    State,
+    UsualPace,
+)
+from node.state.builds import is_current_version
+from node.state.jobs import has_ended
+from node.state.launch_history import version_numbered
+from node.state.protection import launches_in
+from node.state.resources.volumes import anonymous_data, may_lose_data, sources_of
+from node.state.rules.clashes import can_start_first
+from node.state.rules.domains import route_of
+from node.state.rules.kept_data import abandoned_data
+from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
+from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
+from node.state.tables.secret_files import secrets_by_name
+from node.state.units import launches_of
+
+
+@dataclass(frozen=True)
+class StackView:
+    """The rows of one stack in one state."""
+
+    state: State
+    stack: Stack
+
+    @cached_property
+    def services(self) -> Mapping[int, Service]:
+        return services_of(self.state, self.stack)
+
+    @cached_property
+    def secrets(self) -> Mapping[str, Secret]:
+        return secrets_by_name(self.state, self.stack.environment_id)
+
+    @cached_property
+    def containers(self) -> Mapping[int, Sequence[Container]]:
+        """The containers of all versions, by service id, except those that are being removed."""
+        found: dict[int, list[Container]] = {each: [] for each in self.services}
+        for row in self.state.containers.values():
+            if row.service_id in found and row.desired != "removed":
+                found[row.service_id].append(row)
+        return found
+
+    def present(self, service: Service) -> list[Container]:
+        """Return the containers of a service's present version that are meant to run."""
+        rows = self.containers[service.id]
+        return [row for row in rows if row.desired == "running" and is_current_version(service, row)]
+
+
+@dataclass(slots=True)
+class RollbackPlan:
+    """The way back to a release."""
+
+    changes: list[c.ServiceCommand] = field(default_factory=list)
+    kept: list[str] = field(default_factory=list)
+    """The names of the services that stay as they are, because another image has started on their data."""
+    obstacles: list[str] = field(default_factory=list)
+    """Why other services cannot go back."""
+
+
+def writes_data(view: StackView, service: Service) -> bool:
+    """Return whether a service can write to something that outlives its containers, other than a socket."""
+    launches = (each for each in launches_in(service) if not may_lose_data(each))
+    sources = (name for each in launches for name, writes in sources_of(each).items() if writes)
+    left = (each.service_id for host in view.state.hosts.values() for each in host.anonymous_volumes)
+    has_anonymous = service.id in left or any(map(anonymous_data, view.containers[service.id]))
+    return has_anonymous or any(not name.endswith(".sock") for name in sources)
+
+
+def may_convert_data(view: StackView, service: Service) -> bool:
+    """Return whether a service may be importing or converting data: its image or a volume is new since it served."""
+    good = (one for each in view.stack.good_releases[:1] for one in each.services if one.id == service.id)
+    released = next(good, None)
+    return released is None or _has_used_data(view, service, released) or bool(_added_data(service, released))
+
+
+def rollback_target(view: StackView) -> Release | None:
+    """Return the release that served before the stack's last deployment or upgrade, or None.
+
+    After a rollback, the next one goes further back, and not to the release that the user has just rejected.
+    """
+    good, releases = view.stack.good_releases, view.stack.releases
+    if not good:
+        return None
+    pairs = ((each, view.services[each.id]) for each in good[0].services if each.id in view.services)
+    if good[0] is not releases[-1] or any(each.version != row.launch_number for each, row in pairs):
+        return good[0]
+    serving = good[0].number
+    for each in good:
+        if each.number < serving:
+            return each
+        if each.number == serving:
+            serving = each.restores or serving
+    return None
+
+
+def plan_rollback(view: StackView, target: Release, only: Collection[int] | None, *, downgrades: bool) -> RollbackPlan:
+    """Plan the return to `target`, either automatic and `only` for the services with these ids, or requested.
+
+    A requested rollback leaves the scale alone, as in Kubernetes: it follows the load, and not the code.
+    `downgrades` is the user's consent to run earlier images on data that later ones have used.
+    """
+    plan, wanted = RollbackPlan(), {each.id: each for each in target.services}
+    for service_id in sorted(wanted.keys() | view.services.keys() if only is None else only):
+        row, released = view.services.get(service_id), wanted.get(service_id)
+        if row is None:
+            plan.obstacles += [f"{released.name} has been removed"] if released else []
+        elif released is None:
+            plan.changes += _withdraw(view, row, target, is_automatic=only is not None)
+        elif not downgrades and _has_used_data(view, row, released):
+            plan.kept.append(row.name)
+        elif isinstance(way := _restore_version(view, row, released), str):
+            plan.obstacles.append(f"{row.name} {way}")
+        else:
+            if only is None:
+                released = replace(released, settings=replace(released.settings, scale=row.scale))
+            plan.changes += (*_restore_settings(view, row, released), *way)
+            if not STATE_TRAITS[row.state].runs and (only is None or row.id in view.stack.releases[-1].retired):
+                plan.changes.append(c.ActivateService(id=row.id))
+    return plan
+
+
+def _withdraw(view: StackView, row: Service, target: Release, *, is_automatic: bool) -> Iterator[c.ServiceCommand]:
+    """Stop a service that `target` lacks.  Unasked, one with data runs on, since it may be in its first import."""
+    taken = {route_of(domain) for each in target.services for domain in each.settings.domains or ()}
+    if (domains := tuple(each for each in row.domains if route_of(each) not in taken)) != row.domains:
+        yield c.UpdateService(id=row.id, domains=domains)
+    is_importing = _runs(view, row) and writes_data(view, row)
+    if "deactivate" in STATE_TRAITS[row.state].moves and not (is_automatic and is_importing):
+        yield c.DeactivateService(id=row.id)
+
+
+def _runs(view: StackView, row: Service) -> bool:
+    return any(each.seen.status == "running" for each in view.present(row))
+
+
+def is_completed_job(view: StackView, row: Service) -> bool:
+    """Return whether a service has completed; during an upgrade, whether the version before it has."""
+    rows = [each for each in view.containers[row.id] if row.upgrade is None or not row.upgrade.made(each.create_index)]
+    ended = (each for each in rows if (has_ended(each) if each.desired == "running" else each.job_stop == "after-end"))
+    return 0 < len(rows) == sum(each.seen.exit_code == 0 for each in ended)
+
+
+def _has_used_data(view: StackView, row: Service, released: ReleasedService) -> bool:
+    """Whether an image that `released` lacks may have started on the service's data since.
+
+    Hosts report late, so a container that exists in Docker and is meant to run counts as started.
+    """
+    earlier = takewhile(lambda each: each.number != released.version, reversed(row.launch_history))
+    later: list[Service | LaunchVersion] = [] if row.launch_number == released.version else [row, *earlier]
+    used = [each for each in later if not each.never_ran]
+    if later and any(each.seen.external_id for each in view.present(row)):
+        used.append(row)
+    digests = {build.digest or build.id for each in used for build in each.builds.values()}
+    return bool(digests - {*released.images.values()}) and writes_data(view, row) and not is_completed_job(view, row)
+
+
+def _added_data(row: Service, released: ReleasedService) -> str | None:
+    version = version_numbered(row, released.version)
+    return None if version is None else abandoned_data(row, version.launch, version.sidekicks, ())
+
+
+def _restore_version(view: StackView, row: Service, released: ReleasedService) -> list[c.ServiceCommand] | str:
+    """Return the commands that give a service the launch configs of `released`, or why that is impossible."""
+    upgrade, version = row.upgrade, version_numbered(row, released.version)
+    is_kept = row.state in OPEN_UPGRADE_STATES and upgrade and upgrade.previous_stamp == released.version_stamp
+    if (lost := _added_data(row, released)) and (_runs(view, row) or not is_kept):
+        return f"would start without its data in {lost}"
+    if is_kept:
+        return [c.RollBackUpgrade(id=row.id)]
+    if row.launch_number == released.version or is_completed_job(view, row):
+        return []
+    if version is None or (released.images and version.launch.image not in released.images):
+        return "no longer has that version in its history"
+    in_use = snapshot_service(row, view.secrets).secrets
+    for name, identity in released.secrets.items():
+        # Nothing protects an unused secret from members who may not change this stack.
+        secret = view.secrets.get(name)
+        if name not in in_use and (secret is None or (secret.id, secret.version) != identity):
+            return f"needs the secret {name}, which has been changed or removed"
+    return [_upgrade_to(row, version, released)]
+
+
+def _upgrade_to(row: Service, version: LaunchVersion, released: ReleasedService) -> c.UpgradeService:
+    pace = row.pace or UsualPace()
+    return c.UpgradeService(
+        id=row.id,
+        launch=version.launch,
+        sidekicks=version.sidekicks,
+        builds=version.builds,
+        batch_size=pace.batch_size,
+        interval_ms=pace.interval_ms,
+        start_first=pace.start_first and can_start_first(row, launches_of(version.launch, version.sidekicks)),
+        monitor_ms=pace.monitor_ms or STEADY_MS,
+        skip_dependencies=tuple(sorted({*row.depends_on, *(released.settings.depends_on or ())})),
+    )
+
+
+def _restore_settings(view: StackView, row: Service, released: ReleasedService) -> Iterator[c.ServiceCommand]:
+    fields = differing_fields(snapshot_service(row, {}), released)
+    if settings := {name: getattr(released.settings, name) for name in fields if name in SETTINGS}:
+        yield c.UpdateService(id=row.id, **settings)
+    if "links" in fields:
+        targets = ((each, view.state.services.get(each.service_id)) for each in released.links)
+        yield c.SetServiceLinks(id=row.id, links=tuple(each for each, to in targets if to and to.removed is None))

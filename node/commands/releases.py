@@ -1,0 +1,56 @@
+"""Commands for releases, the deployments of a whole stack; `id` is that of the stack."""
+
+from node.commands.command import Command
+from node.commands.services import ActivateService, DeactivateService, RemoveService, SetServiceLinks, UpdateService
+from node.commands.upgrades import FinishUpgrade, RollBackUpgrade, UpgradeService, UpgradeStack
+from node.model import ReleaseState
+
+ServiceCommand = (
+    ActivateService
+    | DeactivateService
+    | FinishUpgrade
+    | RemoveService
+    | RollBackUpgrade
+    | SetServiceLinks
+    | UpdateService
+    | UpgradeService
+)
+"""A change to one service that can be part of a release."""
+
+
+class DeployRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Atomically apply changes to a stack's services, and open a release that the leader follows to its end."""
+
+    SUBMITTED_BY = "user"
+    SINCE = 5
+
+    id: int
+    key: str
+    """An identifier by which the requester finds the release again."""
+    commit: str = ""
+    changes: tuple[ServiceCommand, ...] = ()
+    upgrade: UpgradeStack | None = None
+    """An upgrade to new compose files, which is applied before `changes`."""
+    retired: tuple[int, ...] = ()
+    """The ids of the services to stop now, and to remove if the release succeeds."""
+    is_isolated: bool | None = None
+    """None leaves the isolation of the stack as it is."""
+    restores: int = 0
+    """The number of the release to which `changes` lead back, and whose files and isolation return; 0 for none."""
+    after: int | None = None
+    """The number that the stack's latest release must have, because `changes` were planned from it."""
+
+
+class AdvanceRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Record the progress or outcome of the open release, atomically with the changes that finish or undo it."""
+
+    SUBMITTED_BY = "leader"
+    SINCE = 5
+
+    id: int
+    number: int
+    state: ReleaseState
+    ready: int = 0
+    message: str = ""
+    log: tuple[str, ...] = ()
+    changes: tuple[ServiceCommand, ...] = ()

@@ -1,0 +1,259 @@
+"""Releases from the API to the containers, with the real planners and state, in virtual time."""
+
+from random import Random
+from typing import Any
+
+import pytest
+import trio
+from msgspec.structs import replace
+from trio.testing import MockClock
+
+from node import commands as c
+from node.capabilities.monitoring.plan.problems.services import problems_of_releases
+from node.capabilities.redeploys.releases import DEADLINE_MS
+from node.model import Confinement, Domain, RefusedError, Release
+from node.state.tables.releases import MAX_RELEASES
+from tests.fakes.states import launch, node_id
+from tests.node.api.client import Answer
+from tests.node.capabilities.redeploys.test_redeployer import BROKEN, SCOPE, Shop, build, opened
+
+DATA = ("rows:/data",)
+ONCE = {"io.rancher.container.start_once": "true"}
+NOWHERE = {"io.rancher.scheduler.affinity:host_label": "a=b"}
+NO_IMAGE = {"status": "error", "external_id": None, "starts": 0}
+
+
+def upgrade(shop: Shop, name: str, number: int, **fields: Any) -> c.UpgradeService:
+    wanted, builds = launch(image_uuid=f"docker:{name}", **fields), {name: build(number)}
+    return c.UpgradeService(id=shop.service(name).id, launch=wanted, builds=builds, start_first=True, monitor_ms=2000)
+
+
+def begin(shop: Shop, *changes: c.ServiceCommand, **fields: Any) -> None:
+    shop.replica.apply(c.DeployRelease(id=1, key="test", changes=changes, **fields))
+
+
+async def outcome(shop: Shop) -> Release:
+    with trio.fail_after(3 * DEADLINE_MS / 1000):
+        while shop.replica.state.stacks[1].open_release:
+            await trio.sleep(0.5)
+    await trio.sleep(3)
+    return shop.replica.state.stacks[1].releases[-1]
+
+
+async def deploy(shop: Shop, *changes: c.ServiceCommand, **fields: Any) -> Release:
+    begin(shop, *changes, **fields)
+    return await outcome(shop)
+
+
+async def roll_back(shop: Shop, **body: Any) -> Answer:
+    answer = await shop.client.post(f"{SCOPE}/environments/1e1?action=restorerelease", body)
+    await outcome(shop)
+    return answer
+
+
+def problems(shop: Shop) -> list[str]:
+    return [each.what for each in problems_of_releases(shop.replica.state) if each]
+
+
+@pytest.mark.parametrize("seed", range(6))
+async def test_a_failure_leads_to_what_served_last_and_never_costs_capacity(
+    autojump_clock: MockClock, seed: int
+) -> None:
+    rng, serving, fewest = Random(seed), 1, [2]
+    async with opened() as shop:
+        shop.replica.listeners.append(lambda *_: fewest.append(len(shop.running("app"))))
+        for number in range(2, 16):
+            match rng.choice(("good", "broken", "by hand", "superseded", "regretted")):
+                case "good":
+                    assert (await deploy(shop, upgrade(shop, "app", serving := number))).state == "succeeded"
+                    assert (problems(shop), shop.service("app").state) == ([], "active")
+                case "by hand":
+                    shop.replica.apply(upgrade(shop, "app", serving := number))
+                    await trio.sleep(20)
+                case "regretted":
+                    await deploy(shop, upgrade(shop, "app", number))
+                    await roll_back(shop)
+                case kind:
+                    if kind == "superseded":
+                        begin(shop, upgrade(shop, "app", number), upgrade(shop, "db", BROKEN))
+                        await trio.sleep(rng.uniform(0, 10))
+                    broken = rng.choice(("app", "db"))
+                    changes = (upgrade(shop, each, BROKEN if each == broken else number) for each in ("app", "db"))
+                    release = await deploy(shop, *changes, c.UpdateService(id=2, scale=3))
+                    assert "keeps exiting with code 1; rolled back" in release.message
+                    assert len(problems(shop)) == 1
+            assert (shop.runs("app", serving), shop.runs("db", 100), shop.service("app").scale) == (True, True, 2)
+        assert len(shop.replica.state.stacks[1].releases) <= MAX_RELEASES
+    assert min(fewest) == 2
+
+
+async def test_unconfirmed_upgrades_roll_back_to_the_last_one_that_served(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        for number in (2, 3, BROKEN):
+            shop.replica.apply(upgrade(shop, "app", number))
+            await trio.sleep(20)
+        shop.replica.apply(c.RollBackUpgrade(id=2))
+        await trio.sleep(20)
+        assert shop.runs("app", 3)
+
+
+async def test_each_rollback_goes_further_back(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        for number in (2, 3):
+            await deploy(shop, upgrade(shop, "app", number))
+        for number in (2, 1):
+            assert ((await roll_back(shop)).status, shop.runs("app", number)) == (202, True)
+        assert (await roll_back(shop)).status == 409
+
+
+async def test_new_image_on_data_is_not_taken_back_unasked_but_new_settings_are(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA, user="x"), upgrade(shop, "app", BROKEN))
+        assert not shop.service("db").launch.user
+        release = await deploy(shop, upgrade(shop, "db", 101, data_volumes=DATA), upgrade(shop, "app", BROKEN))
+        assert "db keeps its new image" in release.message
+        assert (await roll_back(shop)).body["fieldName"] == "downgrade"
+        assert (shop.runs("db", 101), shop.runs("app", 1)) == (True, True)
+        assert "without its data in rows" in str((await roll_back(shop, number=1, downgrade=True)).body)
+        await roll_back(shop, downgrade=True)
+        assert (shop.runs("db", 100), problems(shop)) == (True, [])
+
+
+async def test_retired_service_returns_after_a_failure_and_is_removed_after_a_success(
+    autojump_clock: MockClock,
+) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "app", BROKEN), retired=(1,))
+        assert shop.runs("db", 100)
+        await deploy(shop, upgrade(shop, "app", 2), retired=(1,))
+        assert shop.service("db").state == "removed"
+        assert "db has been removed" in str((await roll_back(shop)).body)
+
+
+async def test_upgrade_by_hand_ends_a_release_and_is_not_undone(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        begin(shop, upgrade(shop, "app", BROKEN))
+        shop.replica.apply(upgrade(shop, "app", 7))
+        assert (await outcome(shop)).state == "superseded"
+        await trio.sleep(20)
+        assert shop.runs("app", 7)
+
+
+@pytest.mark.parametrize("listens", [False, True])
+async def test_old_containers_serve_until_the_port_of_the_domain_answers(
+    autojump_clock: MockClock, listens: bool
+) -> None:
+    async with opened(domains=(Domain(name="shop.internal", port=8000),)) as shop:
+        old = shop.running("app")
+        begin(shop, upgrade(shop, "app", 2))
+        await trio.sleep(60)
+        assert shop.running("app")[:2] == old
+        while listens and shop.replica.state.stacks[1].open_release:
+            verdicts = (c.HealthVerdict(container_id=row.id, starts=1, is_healthy=True) for row in shop.running("app"))
+            shop.replica.apply(c.ReportHealth(node=node_id(1), verdicts=tuple(verdicts)))
+            await trio.sleep(1)
+        assert ("port 8000" in (await outcome(shop)).message) != listens
+        assert shop.runs("app", 2 if listens else 1)
+        assert [row.health_check for row in shop.running("app")] == [None, None]
+
+
+@pytest.mark.parametrize("rights", [{"is_restricted": True}, {"confinement": Confinement()}])
+async def test_release_has_the_rights_of_its_author_and_is_refused_as_a_whole(
+    autojump_clock: MockClock, rights: dict[str, Any]
+) -> None:
+    async with opened() as shop:
+        before = shop.replica.state.services
+        with pytest.raises(RefusedError, match="privileged"):
+            begin(shop, upgrade(shop, "db", 101), upgrade(shop, "app", 2, privileged=True), **rights)
+        assert shop.replica.state.services == before
+        assert "rolled back" in (await deploy(shop, upgrade(shop, "app", BROKEN), **rights)).message
+
+
+async def test_step_cannot_name_a_service_of_another_stack(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        other = await shop.client.make(f"{SCOPE}/environments", {"name": "other"})
+        for action in ("update", "remove"):
+            steps = [{"serviceId": "1s2", "action": action, "input": {"scale": 0}}]
+            answer = await shop.client.post(f"{SCOPE}/environments/{other['id']}?action=release", {"steps": steps})
+            assert "has no service 1s2" in str(answer.body)
+
+
+async def test_failed_pull_of_a_webhook_is_a_problem_until_the_next_call(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        for shop.registry_error, count in (("unauthorized", 1), (None, 0)):
+            await shop.call()
+            assert len(problems(shop)) == count
+
+
+@pytest.mark.parametrize("path", ["second failure", "no restart", "webhook", "scale 0"])
+async def test_no_path_gives_data_an_earlier_image_unasked(autojump_clock: MockClock, path: str) -> None:
+    async with opened() as shop:
+        fields = {"data_volumes": DATA, "labels": ONCE if path == "no restart" else {}}
+        await deploy(shop, replace(upgrade(shop, "db", 100, **fields), roll_back_after_ms=60_000))
+        shop.tags["db"], shop.faults["typo"] = BROKEN, NO_IMAGE
+        await (shop.call() if path == "webhook" else deploy(shop, upgrade(shop, "db", BROKEN, **fields)))
+        if path == "second failure":
+            await deploy(shop, upgrade(shop, "db", 7, user="typo", **fields))
+        elif path == "scale 0":
+            shop.replica.apply(c.UpdateService(id=1, scale=0))
+        await trio.sleep(90)
+        assert (await roll_back(shop)).status == 409
+        assert build(100) not in [*shop.service("db").builds.values(), *(row.build for row in shop.running("db"))]
+
+
+@pytest.mark.parametrize(("image", "state"), [(100, "failed"), (101, "deploying")])
+async def test_only_a_new_image_on_data_may_stay_unhealthy(autojump_clock: MockClock, image: int, state: str) -> None:
+    async with opened() as shop:
+        shop.faults["typo"] = {"health": "unhealthy"}
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
+        begin(shop, upgrade(shop, "db", image, data_volumes=DATA, user="typo"))
+        await trio.sleep(400)
+        assert shop.replica.state.stacks[1].releases[-1].state == state
+
+
+async def test_service_without_containers_does_not_serve(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, c.UpdateService(id=2, scale=0))
+        release = await deploy(shop, upgrade(shop, "app", 2, labels=NOWHERE), c.UpdateService(id=2, scale=1))
+        assert release.state == "failed"
+
+
+async def test_domain_with_a_wrong_port_goes_back(autojump_clock: MockClock) -> None:
+    async with opened(domains=(Domain(name="shop.internal", port=8000),)) as shop:
+        release = await deploy(shop, c.UpdateService(id=2, domains=(Domain(name="shop.internal", port=1),)))
+        assert (release.state, shop.service("app").domains[0].port) == ("failed", 8000)
+
+
+async def test_release_of_another_service_does_not_make_a_broken_version_good(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "app", 2))
+        shop.replica.apply(upgrade(shop, "app", BROKEN))
+        await deploy(shop, upgrade(shop, "db", 101))
+        await deploy(shop, upgrade(shop, "app", BROKEN, user="x"))
+        assert shop.service("app").builds == {"app": build(2)}
+
+
+async def test_rollbacks_neither_stop_what_was_down_nor_start_what_was_stopped(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        shop.faults["db"] = {"status": "exited"}
+        await trio.sleep(2)
+        await deploy(shop, upgrade(shop, "app", 2))
+        shop.faults.clear()
+        await roll_back(shop)
+        assert shop.running("db")
+        shop.replica.apply(c.DeactivateService(id=1))
+        await trio.sleep(5)
+        await deploy(shop, upgrade(shop, "db", 101), upgrade(shop, "app", BROKEN))
+        assert not shop.running("db")
+
+
+async def test_migration_is_awaited_and_the_old_one_does_not_run_again(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        shop.faults["old"] = {"status": "exited", "exit_code": 0}
+        await deploy(shop, upgrade(shop, "db", 5, labels=ONCE, user="old"))
+        begin(shop, upgrade(shop, "db", 6, labels=ONCE, user="new"))
+        await trio.sleep(60)
+        shop.faults["new"] = {"status": "exited", "exit_code": 3}
+        assert "failed with exit code 3" in (await outcome(shop)).message
+        assert [row.seen.starts for row in shop.replica.state.containers.values() if row.build == build(5)] == [1]

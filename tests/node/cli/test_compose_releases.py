@@ -1,0 +1,80 @@
+"""`node compose up` as a release, and the ways back, against the real API on a replica in memory."""
+
+import json
+import subprocess
+
+from tests.fakes.sealed import give_key
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+from tests.node.cli.test_compose import Compose, compose as compose, lines, services, states, write
+
+
+def deploy(compose: Compose, web: str, top: str = "") -> list[str]:
+    write(f"services: {{web: {{{web}}}}}\n{top}")
+    return lines(compose("up -d"))
+
+
+def test_up_applies_settings_and_leaves_nothing_to_confirm(compose: Compose, served: Served) -> None:
+    deploy(compose, "image: a")
+    assert deploy(compose, "image: a, user: x")[-1] == "release 2 of shop is serving"
+    assert (services(served)["web"].launch.user, states(served)) == ("x", {"web": "active"})
+    assert lines(compose("up -d")) == ["stack shop is up to date"]
+
+
+def test_new_containers_start_first_unless_data_a_port_or_the_file_forbids_it(compose: Compose, served: Served) -> None:
+    stops_first = "deploy: {update_config: {order: stop-first}}"
+    for number, more in enumerate(("user: x", stops_first, "ports: ['81:80']", "volumes: ['rows:/rows']")):
+        write(f"services: {{s{number}: {{image: a, {more}}}}}")
+        lines(compose("up -d"))
+    assert [row.pace and row.pace.start_first for row in services(served).values()] == [True, False, False, False]
+
+
+def test_rollback_restores_a_secret_and_the_next_up_replaces_it_again(compose: Compose, served: Served) -> None:
+    served.do(give_key, served.replica)
+    for value in ("one", "two", "three"):
+        deploy(compose, "image: a, scale: 0, secrets: [key]", f"secrets: {{key: {{content: {value}}}}}")
+    for line, name, status in (("up -d --rollback", "shop_key.r2", 1), ("up -d", "shop_key.r3", 0)):
+        lines(compose(line))
+        (mount,) = services(served)["web"].launch.secrets
+        assert (mount.name, mount.target, compose("diff").code) == (name, "/run/secrets/key", status)
+
+
+def test_rollback_refuses_a_secret_that_was_changed_while_unused(
+    compose: Compose, served: Served, typed: Typed
+) -> None:
+    served.do(give_key, served.replica)
+    for value in ("one", "two"):
+        deploy(compose, "image: a, scale: 0, secrets: [key]", f"secrets: {{key: {{content: {value}}}}}")
+    lines(typed("secret", "update", "shop_key", __file__))
+    assert "shop_key, which has been changed" in typed("stack", "rollback", "shop").err
+
+
+def test_service_goes_back_alone_and_the_plan_says_that_up_undoes_it(
+    compose: Compose, served: Served, typed: Typed
+) -> None:
+    for image in "abc":
+        deploy(compose, f"image: {image}")
+    lines(typed("service", "rollback", "shop/web"))
+    assert services(served)["web"].launch.image == "b"
+    assert "this undoes a change of its version made after release 3" in compose("up --plan").out
+
+
+def test_release_names_its_commit_and_its_changes_but_no_values(compose: Compose, typed: Typed) -> None:
+    deploy(compose, "image: a")
+    for words in ("init", "add .", "-c user.name=a -c user.email=a@example.com commit -m first"):
+        subprocess.run(["git", *words.split()], check=True, capture_output=True)
+    deploy(compose, "image: b, environment: {PASSWORD: hidden}")
+    shown = json.loads(typed("stack", "releases", "shop", "2", "--json").out)
+    assert (shown["commit"][12:], shown["changes"]) == ("-dirty", ["web: image b, environment"])
+    assert "hidden" not in str(shown)
+
+
+def test_service_rollback_skips_a_rejected_version_and_asks_about_data(
+    compose: Compose, served: Served, typed: Typed
+) -> None:
+    for image in "abc":
+        deploy(compose, f"image: {image}, volumes: ['rows:/rows']")
+    lines(typed("stack", "rollback", "shop", "--yes"))
+    assert "on the data of web" in typed("service", "rollback", "shop/web").err
+    lines(typed("service", "rollback", "shop/web", "--yes"))
+    assert services(served)["web"].launch.image == "a"
