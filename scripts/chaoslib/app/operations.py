@@ -44,7 +44,7 @@ class Operator:
     def operations(self) -> dict[str, tuple[float, Callable[[Random], None]]]:
         """Return each operation by its name, with its relative frequency."""
         return {
-            "good release": (2, lambda rng: self.deploy("good", confirms=rng.random() < 0.5)),
+            "good release": (2, lambda rng: self.deploy("good", keeps=rng.random() < 0.5)),
             "bad release": (1, self._deploy_bad_release),
             "rollback": (1, self._roll_back),
             "scale": (3, self._scale_any),
@@ -84,31 +84,32 @@ class Operator:
         others = (each for each in self._activities if each.thread != threading.get_ident())
         return any(each.kind in kinds and each.ended_at > result.started_at for each in others)
 
-    def deploy(self, kind: ReleaseKind, *, confirms: bool, observes: float = 0.0) -> None:
-        """Deploy a new release.  Unless it succeeds and `confirms` is set, roll it back after `observes` seconds."""
+    def deploy(self, kind: ReleaseKind, *, keeps: bool, observes: float = 0.0) -> None:
+        """Deploy a new release.  Unless it succeeds and `keeps` is set, roll it back after `observes` seconds."""
 
         def serving() -> set[int]:
             return {each.release for each in self.world.running("web")}
 
         with self._project_lock, self.activity("deploy"):
+            was_settled, before = self.world.latest_release()["state"] == "succeeded", serving()
             number = self.world.write_release(kind)
             self.terminal.note(f"release {number} is {kind}")
-            result = self.terminal.run(f"compose up -d --build {WAIT}{' --confirm-upgrade' * confirms}")
+            result = self.terminal.run(f"compose up -d --build {WAIT}")
             self.expect(result, lambda: kind != "crashing", "the release works", ["scale"])
-            self.expect(
-                result, lambda: serving() == {number}, "only the new release runs", ["deploy", "outage", "scale"]
-            )
-            if result.status != 0 or not confirms:
-                self.pause(observes)
-                result = self.terminal.run(f"compose up -d --rollback {WAIT}")
-                if not confirms:
-                    self.expect(result, lambda: number not in serving(), "the release is gone", ["outage"])
+            excuses = ["deploy", "outage", "scale"]
+            self.expect(result, lambda: serving() == {number}, "only the new release runs", excuses)
+            if result.status == 0 and keeps:
+                return
+            self.pause(observes)
+            back = self.terminal.run(f"stack rollback shop --yes {WAIT}")
+            if was_settled and before and "Upgrading web" in result.output and not self.overlaps(result, excuses):
+                self.expect(back, lambda: serving() == before, f"the last good release {before} runs", excuses)
 
     def _deploy_bad_release(self, rng: Random) -> None:
         if rng.random() < 0.5:
-            self.deploy("crashing", confirms=False)
+            self.deploy("crashing", keeps=False)
         else:
-            self.deploy("failing", confirms=False, observes=MAX_UNREPORTED_OUTAGE + 5)
+            self.deploy("failing", keeps=False, observes=MAX_UNREPORTED_OUTAGE + 5)
 
     def _roll_back(self, rng: Random) -> None:
         """Roll back whatever the other thread may be deploying."""

@@ -111,11 +111,12 @@ class ShopChaos:
         for row in world.rows("hosts"):
             if row["state"] != "active":
                 terminal.run(f"host activate {row['hostname']}")
-        if any(row["state"] in ("upgrading", "upgraded", "canceled-upgrade") for row in world.rows("services")):
-            terminal.run("compose up -d --rollback")
         for row in world.rows("services"):
             if row["scale"] == 0:
                 terminal.run(f"service scale {row['id']}=1")
+        is_good = all(world.releases[each.release - 1] == "good" for each in world.running("web"))
+        if not is_good or world.latest_release()["state"] != "succeeded":
+            self._operator.deploy("good", keeps=True)
         terminal.run("volume repository check")  # As the problem of an earlier check that has failed advises.
         try:
             eventually(lambda: not world.problems(), "the problem list empties", timeout=RECOVERY_TIMEOUT)
