@@ -41,7 +41,8 @@ def compose(cluster: Cluster, words: str, *variables: str, check: bool = True) -
 def blog(cluster: Cluster) -> Iterator[Cluster]:
     yield cluster
     cluster.node("h1", "stack", "rm", "blog", "--yes")
-    cluster.node("h1", "secret", "rm", "blog_token", "blog_token.r2", "--yes")
+    for name in ("blog_token", "blog_token.r2"):
+        cluster.node("h1", "secret", "rm", name, "--yes")
 
 
 def test_file_runs_gets_a_new_secret_and_comes_back_from_a_bad_upgrade(blog: Cluster) -> None:

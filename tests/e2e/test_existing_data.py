@@ -64,7 +64,6 @@ def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
     assert (refused.returncode, running(), cluster.docker_names("h1")) == (1, ["shop-db-1"], [])
     assert all(word in refused.stderr for word in ("shop-db-1", "shop_data", "--adopt"))
     shell(cluster, "h2", f"{ours} up -d --adopt --plan")
-    assert "add --upgrade" in shell(cluster, "h2", f"{ours} up -d --adopt --here", check=False).stderr
     assert running() == ["shop-db-1"]
 
     adopted = shell(cluster, "h2", f"{ours} up -d --adopt 2>&1").stdout

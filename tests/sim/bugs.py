@@ -1472,10 +1472,10 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
-        "failed migration takes back the upgrade before it, too",
+        "rollback skips the unconfirmed upgrade that served last",
         "node.state.tables.upgrades",
-        "    if not _restore_superseded(txn, row, row.upgrade):\n",
-        "    if True:\n",
+        "_confirm_if_serving(txn, changeable_service(txn, command.id))",
+        "changeable_service(txn, command.id)",
         SERVICES,
     ),
     Bug(

@@ -206,12 +206,13 @@ class ServicesStory:
         self._require_image(before)
 
     async def _upgrade_again(self) -> None:
-        """Over one that is unfinished, good or not.  It goes forward, and a rollback leads to what ran before both."""
+        """Over one that is unfinished, good or not.  It goes forward, and a rollback leads to what served last."""
         before = self.service.launch.image
         image = self._begin_upgrade(self.rng.choice([None, "web:missing"]), may_storm=False)
         for _ in range(self.rng.randint(1, 2)):
             await self._wait(self.rng.choice([0, 3, 8, 40]))
             earlier, short = self._promise, self.scale - len(self._serving())
+            before = image if self.service.state == "upgraded" else before
             image = self._begin_upgrade(self.rng.choice([each for each in IMAGES if each not in (before, image)]))
             # The batch of the earlier upgrade may still be on its way.
             self._promise.fewest = min(earlier.fewest, self._promise.fewest, self.scale - short)
@@ -268,7 +269,7 @@ class ServicesStory:
         self._promise.kept = [row for row in self._units() if not is_second or row.desired == "running"]
         await self._end_job(job, code)
         self._require(not self._slots_with(image), "the application is upgraded before its migration has ended")
-        await self._until_state("active" if code and not is_second else "upgraded")
+        await self._until_state("active" if code else "upgraded")
         self._promise.kept = []
         self._ask(c.UpdateService(id=1, depends_on={}))
         self._ask(c.RemoveService(id=job))
