@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from dns.zone import NAMESERVER_ADDRESS, Aname
 from node.auth.sessions import Session, account_of
@@ -262,11 +262,7 @@ class StateChecker:
             for uuid, row in wanted.items():
                 status = held.get(uuid, "absent")
                 may_have_ended = row.service_id is None and status == "exited"
-                needed = [
-                    each
-                    for each in wanted.values()
-                    if each is row or (unit_dependencies(row.launch) and each.deployment_unit == row.deployment_unit)
-                ]
+                needed = _needed_for_start(row, wanted.values())
                 may_lack = any(self._may_lack_image(each, host) for each in needed)
                 may_lack |= row.desired == "running" and any(lacks_value(state, each) for each in needed)
                 may_lack |= status != "running" and any(_has_running_twin(state, each) for each in needed)
@@ -338,3 +334,14 @@ def _has_running_twin(state: State, row: Container) -> bool:
     others = (each for each in state.containers.values() if each.seen.status == "running" and each.removed is None)
     alike = (each for each in others if each.launch.image == row.launch.image)
     return row.seen.awaits_twin and any({*each.launch.data_volumes} & {*row.launch.data_volumes} for each in alike)
+
+
+def _needed_for_start(row: Container, on_host: Collection[Container]) -> list[Container]:
+    """Return the containers that must be created before `row` can start.
+
+    That is its whole unit if it shares namespaces, or if a predecessor runs in its slot: that one stops only then.
+    """
+    others = (each for each in on_host if each.deployment_unit != row.deployment_unit and each.seen.status == "running")
+    has_predecessor = any((each.service_id, each.number) == (row.service_id, row.number) for each in others)
+    needs_unit = has_predecessor or unit_dependencies(row.launch)
+    return [each for each in on_host if each is row or (needs_unit and each.deployment_unit == row.deployment_unit)]

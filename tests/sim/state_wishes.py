@@ -132,7 +132,7 @@ PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecr
 _ELSEWHERE = (
     *("authority", "state_backups", "catalog", "self_upgrade", "control_plane", "domain_certificates"),
     *("alerts", "key_rotations", "swarm"),
-    *("login_providers", "clouds", "redeploys", "second_factors", "volume_backups", "volume_moves"),
+    *("login_providers", "clouds", "redeploys", "releases", "second_factors", "volume_backups", "volume_moves"),
 )
 ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)
 """Commands that take effect in other scenes, most in `subsystems`; tests/sim/test_simulate.py checks that."""
