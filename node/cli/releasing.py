@@ -3,7 +3,6 @@
 import uuid
 from typing import Any
 
-from node.cli.client import ApiFailure
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.output import clean, message_of
@@ -70,6 +69,8 @@ def restore_release(session: ApiSession, stack: Json, number: int | None, *, yes
 
     Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used.
     """
+    from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
+
     if not stack.get("release"):
         raise CliError(f"stack {clean(stack['name'])} has no releases", try_="see `node service history SERVICE`")
     try:
