@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from node.capabilities.redeploys.plan import RedeployMove, has_redeploy, outcome, plan_redeploy
 from node.capabilities.redeploys.releases import ReleaseStep, give_up, plan_release
 from node.capabilities.redeploys.rollbacks import StackView
-from node.commands import AdvanceRedeploy, SingleCommand
+from node.commands import AdvanceRedeploy, AdvanceRelease, SingleCommand
 from node.model import Container, RedeployRequest, RefusedError, Release, Stack
 from node.parts import Part
 from node.peers.stream_ends import StreamClosed, StreamEnd
@@ -71,17 +71,22 @@ class Redeployer:
         step = plan_release(StackView(state, stack), release, self.now_ms())
         return step and (release, step)
 
+    def _is_still_planned(self, command: AdvanceRelease) -> bool:
+        """Whether the present state calls for the same step.  Its message may differ, as it can name elapsed time."""
+        planned = self._plan_release(command.id)
+        return planned is not None and replace(planned[1].command, message=command.message) == command
+
     async def _advance_release(self, stack_id: int) -> None:
         if (planned := self._plan_release(stack_id)) is None:
             return
         release, (command, culprit) = planned
         log = () if culprit is None else await self._read_log(culprit)
-        if culprit is not None and self._plan_release(stack_id) != planned:
+        if culprit is not None and not self._is_still_planned(command):
             return  # A service may have started on its data meanwhile.
         try:
             await self.replica.submit(_on_behalf(replace(command, log=log), release))
         except RefusedError as refusal:
-            if self._plan_release(stack_id) == planned:
+            if self._is_still_planned(command):
                 await self.replica.submit(give_up(replace(command, log=log), str(refusal)))
         self.wakeup.set()
 

@@ -85,9 +85,16 @@ class Shop:
 
 
 @asynccontextmanager
+async def never_connect(host_id: int, request: object) -> AsyncIterator[Any]:
+    """Open a stream to a host that stays silent for longer than anybody waits."""
+    await trio.sleep(3600)
+    yield None
+
+
+@asynccontextmanager
 async def opened(**app: Any) -> AsyncIterator[Shop]:
     shop = Shop(**app)
-    part = Redeployer(shop.replica, lambda: True, shop.replica.now_ms, Random(1))
+    part = Redeployer(shop.replica, lambda: True, shop.replica.now_ms, Random(1), never_connect)
     shop.replica.listeners.append(lambda state, changes: part.wakeup.set())
     async with trio.open_nursery() as nursery:
         await nursery.start(part.run)
