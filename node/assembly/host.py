@@ -57,7 +57,9 @@ class HostParts:
         )
         """Reports this host's addresses, hardware and versions to the cluster."""
         outside = (base.folder.path / FOLDER, base.seal_private, adapters.now_ms, adapters.rng, adapters.offload)
-        self.orchestrator = Orchestrator(me, consensus, adapters.engine, link, *outside)
+        self.orchestrator = Orchestrator(
+            me, consensus, adapters.engine, link, *outside, is_fenced=lambda: base.fence.is_fenced
+        )
         """Runs Kubernetes or Swarm on this host, if its environment uses one."""
         self._make_streams()
 

@@ -3,8 +3,6 @@
 Its services run elsewhere by then, perhaps from a backup. Clients that still reach this host would write to a database
 that nobody reads again. Only a peer's statement of a committed removal or recovery fences a host; the mere lack of a
 leader never does. The fence is saved, so it outlasts a reboot during which no peer is reachable.
-
-Workloads of Swarm and Kubernetes are not stopped: Corral can only remove them, which deletes data.
 """
 
 import logging
@@ -41,7 +39,7 @@ class _FenceRecord(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class Fence:
-    """Remembers whether this host is fenced.  The agent asks it, and stops the containers."""
+    """Remembers whether this host is fenced.  The agent and the orchestrator ask it, and halt their workloads."""
 
     consensus: Consensus
     file: Path

@@ -202,3 +202,37 @@ def test_both_majorities_are_lost_and_recovered_in_the_order_that_is_told(swarm:
     swarm.docker("service", "scale", "--detach", "shop_box=2")
     cluster.node("h2", "swarm", "status", "--wait")
     swarm.wait_for("shop_box", "2/2")
+
+
+@pytest.mark.tier(4)
+def test_old_majority_pauses_its_tasks_after_a_recovery(swarm: Swarm) -> None:
+    cluster, lab = swarm.cluster, swarm.cluster.lab
+
+    def wait_for_tasks(host: str, state: str) -> None:
+        listing = ["docker", "ps", "--filter", "name=shop_web", "--format", "{{.State}}"]
+        eventually(lambda: lab.exec(host, listing).stdout.split() == [state], f"{host}: {state}", timeout=PATIENCE)
+
+    eventually(lambda: len(cluster.cluster("h2")["voters"]) == 3, "three hosts vote")
+    before = swarm.tasks("h1")
+    # The old managers keep their majority and their tasks.
+    for direction in ("INPUT", "OUTPUT"):
+        lab.exec("h2", ["iptables", "-I", direction, "-p", "tcp", "--dport", "2377", "-j", "DROP"])
+    for host in ("h1", "h3"):
+        cluster.end(host)
+    recover = ("recover", "--confirm", cluster.cluster("h2")["uuid"])
+    eventually(lambda: cluster.node("h2", *recover), "Corral is recovered", timeout=PATIENCE)
+    for host in ("h1", "h3"):
+        lab.detach(host, ["node", "start"])
+    for host in ("h1", "h3"):
+        wait_for_tasks(host, "paused")
+    assert lab.exec("h2", ["curl", "-fsSm3", "http://h3:8081"], check=False).returncode
+
+    lab.kill("h2")  # The documented way back from a recovery on the wrong side.
+    cluster.end("h1")
+    lab.exec("h1", ["rm", "/var/lib/corral/fenced"])
+    lab.detach("h1", ["node", "start"])
+    wait_for_tasks("h1", "running")
+    assert swarm.tasks("h1") == before
+    cluster.node("h3", "leave", "--force", "--yes")
+    eventually(lambda: not swarm.tasks("h3"), "the paused task is removed")
+    assert lab.exec("h3", ["docker", "volume", "ls", "-q"]).stdout.split() == ["shop_pages"]

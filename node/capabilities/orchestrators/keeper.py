@@ -52,6 +52,12 @@ class Keeper(Protocol):
         orchestrator's data.
         """
 
+    async def fence(self) -> None:
+        """Keep this host's workloads from running, and delete nothing; see node.membership.fence.
+
+        Called repeatedly instead of `step` while the host is fenced. The next `step` lets the workloads run again.
+        """
+
     async def remove(self) -> None:
         """Take the orchestrator off this host, but leave the volumes of users; it may never have been set up.
 

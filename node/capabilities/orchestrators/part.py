@@ -87,6 +87,8 @@ class Orchestrator:
     rng: Random
     offload: Offload
     make_keeper: Callable[[str, KeeperDependencies], Keeper] = _import_keeper
+    is_fenced: Callable[[], bool] = lambda: False
+    """Whether the cluster has replaced this host, which must then run no workloads."""
     _keeper: Keeper | None = None
     _choice: str | None = None
     """What this host is set up for; None until the file is read."""
@@ -116,6 +118,9 @@ class Orchestrator:
                 host = None if self._has_left else host_of_node(state, self.me)
                 status, self._stepping = None, trio.CancelScope()
                 with self._stepping:
+                    if self.is_fenced() and not self._has_left:
+                        await self._fence()
+                        continue
                     status = None if host is None else await self._step(state, host)
             wait = IDLE if status is None else STEP_INTERVALS[status.phase]
             if host is not None and not self._has_left and status != host.orchestrator:
@@ -201,6 +206,16 @@ class Orchestrator:
         except* (RefusedError, Unavailable) as errors:
             log.debug("the step is repeated: %s", first_error(errors))
         return status
+
+    async def _fence(self) -> None:
+        """Halt the workloads, and wait until it is time to check for new ones."""
+        try:
+            if choice := self._read_choice():
+                with _limited(REMOVE_TIMEOUT, "fencing"):
+                    await self._load(choice).fence()
+        except* (OrchestratorError, EngineError, OSError) as errors:
+            log.error("workloads may still run on this fenced host: %s", first_error(errors))
+        await trio.sleep(STEP_INTERVALS["problem"])
 
     async def _follow(self, state: State, host: Host) -> OrchestratorStatus | None:
         environment = state.environments[host.environment_id]

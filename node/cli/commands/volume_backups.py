@@ -294,7 +294,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     """HOST is dead for good: restore its data on another host from the last backups, and remove it.
 
     Its services then start there.  What they wrote after these backups is lost.  Should HOST come back, it is refused,
-    and stops its containers, except those of Swarm or Kubernetes.
+    and stops its containers.
     """
     repository, dead, target = find_repository(session), session.find("host", host), session.find("host", to)
     known, listed = _list_volumes(session, repository), snapshots_in(session, repository)
@@ -320,7 +320,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]
     lines += [
         f"If {dead.names[0]} may only be cut off, turn it off first: until it reaches the cluster again, it serves "
-        "its old data to clients that still reach it. Any workloads of Swarm or Kubernetes may run on even after that"
+        "its old data to clients that still reach it"
     ]
     body = {"operation": "restore", "hostId": target.id, "deadHostId": dead.id, "loseData": lose_data}
     body |= {"volumes": list(chosen), "snapshots": {title: each["id"] for title, each in chosen.items()}}

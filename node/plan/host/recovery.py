@@ -177,10 +177,7 @@ def _truncated(texts: Collection[str]) -> tuple[str, ...]:
     return (*list(texts)[:MAX_NAMED], *more)
 
 
-FENCE_EFFECT = (
-    "Corral's containers are stopped, and their data is kept; any workloads of Swarm or Kubernetes may run on "
-    "until it leaves"
-)
+FENCE_EFFECT = "Corral's containers and any workloads of Swarm or Kubernetes are halted, and their data is kept"
 """What the messages of a fenced host say about its containers."""
 GIVEN_UP = "was given up by `node recover`"
 """The phrase by which an expelled host recognises the refusal from `explain_given_up`."""

@@ -47,7 +47,7 @@ def test_refusal_fences_only_if_it_is_proof(tmp_path: Path, why: str, has_leader
     fence = Fence(cast(Consensus, host(has_leader=has_leader)), tmp_path / "fenced", run_here, lambda: None)
     fence.note_refusal(why)
     assert (fence.is_fenced, bool(fence.alarms())) == (is_fenced, is_fenced)
-    assert all("Swarm or Kubernetes may run on" in each for each in fence.alarms())
+    assert all("Swarm or Kubernetes are halted" in each for each in fence.alarms())
 
 
 async def test_fenced_host_stops_its_containers_until_a_restored_cluster_takes_it_back(

@@ -10,6 +10,7 @@ from node.capabilities.orchestrators.kubernetes.authorities import open_authorit
 from node.capabilities.orchestrators.kubernetes.care import KubeObjectReconciler
 from node.capabilities.orchestrators.kubernetes.control import ControlPlaneReconciler, api_hosts
 from node.capabilities.orchestrators.kubernetes.finder import ApiFinder
+from node.capabilities.orchestrators.kubernetes.removal import stop_pods
 from node.capabilities.orchestrators.kubernetes.worker import KubeWorker, remove_worker
 from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State, control_plane_of
 from node.model.kubernetes_release import release_of
@@ -64,6 +65,11 @@ class KubernetesKeeper:
             serves_api=self._finder.is_ready,
             left_pods=self._care.left_pods,
         )
+
+    async def fence(self) -> None:
+        """Stop the kubelet and all pods. The control plane runs in Corral's containers, which the agent stops."""
+        if self._worker.is_set_up:
+            await self._run_blocking(partial(stop_pods, self._outside.folder))
 
     async def remove(self) -> None:
         """Remove Kubernetes from this host, with all its pods; does nothing if it was never set up."""

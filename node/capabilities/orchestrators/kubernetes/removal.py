@@ -1,6 +1,6 @@
-"""Removes all Kubernetes pods and their leftovers from a host.
+"""Stops all Kubernetes pods of a host, or removes them with their leftovers.
 
-It is a separate program, started with `python -m`, since it must run outside the sandbox of Corral's systemd unit. It
+The removal is a separate program (`python -m`), since it must run outside the sandbox of Corral's systemd unit. It
 works without containerd and the kubelet, and may be repeated. It deletes no directory while anything is mounted below
 it: that could be a user's data.
 """
@@ -62,9 +62,19 @@ def remove_pods(folder: Path) -> None:
         layout.KUBELET_ROOT.rmdir()
 
 
+def stop_pods(folder: Path) -> None:
+    """Stop the kubelet and the processes of all pods. Their files stay, and a new kubelet restarts them."""
+    HostProgram("kubelet", folder).stop()
+    terminate_processes(_children_of(list(_find_shims())))
+
+
+def _find_shims() -> dict[int, list[str]]:
+    found = {pid: command_line_of(pid) for pid in find_processes(str(layout.CONTAINERD_SOCKET))}
+    return {pid: words for pid, words in found.items() if "-id" in words[:-1]}
+
+
 def _end_shims() -> None:
-    shims = {pid: command_line_of(pid) for pid in find_processes(str(layout.CONTAINERD_SOCKET))}
-    shims = {pid: words for pid, words in shims.items() if "-id" in words[:-1]}
+    shims = _find_shims()
     # First those that the shims have started, which may want to write their data; then what these have left.
     terminate_processes(_children_of(list(shims)))
     below, level = [], list(shims)

@@ -116,6 +116,18 @@ class DockerSwarm:
         """Whether tasks run on this host."""
         return bool(await self._call("GET", f"/containers/json?filters={quote(json.dumps({'label': [TASK_LABEL]}))}"))
 
+    async def set_tasks_paused(self, *, is_paused: bool) -> None:
+        """Pause or unpause the containers of all tasks on this host. This needs no manager."""
+        status, action = ("running", "pause") if is_paused else ("paused", "unpause")
+        filters, errors = quote(json.dumps({"label": [TASK_LABEL], "status": [status]})), []
+        for container in await self._call("GET", f"/containers/json?filters={filters}"):
+            try:
+                await self._call("POST", f"/containers/{container['Id']}/{action}")
+            except EngineError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
     async def has_bridge(self) -> bool:
         """Return whether Docker's network `docker_gwbridge` exists on this host."""
         return any(each["Name"] == "docker_gwbridge" for each in await self._call("GET", "/networks"))

@@ -81,6 +81,7 @@ class SwarmKeeper:
         self._stacks = SwarmStacks(outside)
         self._file = outside.folder / "swarm.json"
         self._made_bridge = outside.folder / "made-bridge"
+        self._paused_tasks = outside.folder / "paused-tasks"
         self._note = (
             msgspec.json.decode(self._file.read_bytes(), type=MembershipNote | None) if self._file.exists() else None
         )
@@ -97,6 +98,9 @@ class SwarmKeeper:
         """Reconcile once: create, join, leave or manage the swarm as needed, and return this host's status."""
         environment = state.environments[host.environment_id]
         try:
+            if self._paused_tasks.exists():
+                await self._docker.set_tasks_paused(is_paused=False)
+                await self._outside.offload(self._paused_tasks.unlink)
             local, note = await self._inspect(state, host)
             if local.state != "inactive" and note is not None:
                 await self._write(note)
@@ -118,9 +122,15 @@ class SwarmKeeper:
         except EngineError as error:
             return self._status("problem", str(error))
 
+    async def fence(self) -> None:
+        """Pause this host's tasks. Swarm would replace a stopped task, and delete its anonymous volumes."""
+        if await self._is_in_own_swarm():
+            await self._outside.offload(self._paused_tasks.touch)
+            await self._docker.set_tasks_paused(is_paused=True)
+
     async def remove(self) -> None:
         """Leave the swarm if it is Corral's, and delete `docker_gwbridge` if it was created for that swarm."""
-        if self._note is not None and membership.recognise(await self._docker.local(), self._note, "", None, ()):
+        if await self._is_in_own_swarm():
             await self._leave()
         if self._made_bridge.exists() and (await self._docker.local()).state == "inactive":
             await self._docker.remove_bridge()
@@ -160,6 +170,9 @@ class SwarmKeeper:
     def _may_change(self) -> bool:
         replica = self._outside.replica
         return self._outside.is_current() and replica.stale_since is None and not replica.state.cluster.is_paused
+
+    async def _is_in_own_swarm(self) -> bool:
+        return bool(self._note and membership.recognise(await self._docker.local(), self._note, "", None, ()))
 
     async def _inspect(self, state: State, host: Host) -> tuple[LocalSwarm, MembershipNote | None]:
         environment, local = state.environments[host.environment_id], await self._docker.local()

@@ -52,6 +52,9 @@ class NotingKeeper:
         await self._do("step")
         return READY
 
+    async def fence(self) -> None:
+        await self._do("fence")
+
     async def remove(self) -> None:
         await self._do("remove")
 
@@ -265,3 +268,17 @@ async def test_request_for_kubernetes_never_reaches_the_docker_of_a_swarm(
     async with host.running():
         with pytest.raises(OrchestratorError, match="kubernetes is not set up"):
             host.part.connect("kubernetes")
+
+
+async def test_fenced_host_only_halts_its_workloads_and_can_resume_or_leave(
+    autojump_clock: MockClock, host: KeptHost
+) -> None:
+    async with host.running():
+        host.fails["fence"] = "Docker is down"
+        for is_fenced in (lambda: True, lambda: False, lambda: True):
+            host.part.is_fenced = is_fenced
+            await trio.sleep(60)
+        assert (host.folder / "data").exists()
+        await host.part.remove_all()
+        await trio.sleep(60)
+    assert host.done == ["step swarm", "fence swarm", "step swarm", "fence swarm", "remove swarm"]
