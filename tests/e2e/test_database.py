@@ -139,7 +139,7 @@ def test_clone_by_a_one_off_or_an_upgrade_does_not_start(database: Database) -> 
     database.compose("up -d", db=SERVER, other=SERVER | {"command": "sleep 600", "stop_signal": "KILL"})
     assert database.servers() == ["db", "other"]
     database.wait_ready(database.home())
-    for words in ("run db", "run db postgres", "run -d db postgres"):
+    for words in ("run db", "run db postgres", "run -d db postgres", "run -e A=1 db postgres -p 5433"):
         assert_refused_as_twin(database.compose(words, db=SERVER))
     assert "template1" in database.compose("run --rm db psql -h db -l", db=SERVER).stdout
     assert_refused_as_twin(database.compose("up -d --upgrade", db=SERVER, other=SERVER))

@@ -574,8 +574,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "strays removed by a replica that lags",
         "node.plan.host.agent",
-        "for stray in strays if state_is_current else ():",
-        "for stray in strays:",
+        "remove_strays(strays if state_is_current else ())",
+        "remove_strays(strays)",
         STATE,
     ),
     Bug(

@@ -77,6 +77,8 @@ LEFTOVER_MS = 60_000
 
 The limit is needed because stopping the leftover may hang, or take hours.
 """
+TWIN_POLL_MS = 3_000
+"""How often a container that waits for a twin is planned again: changes on other hosts do not wake the agent."""
 MAX_OBSERVATIONS = 128
 """Maximum number of container statuses in one report to the leader."""
 ENDED_UNSEEN = "ended while Docker did not answer"
@@ -172,7 +174,8 @@ def host_steps(
     yield
     known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
-    slots, twins, sharing = _Slots(state, running), Twins(state, known, running), shared_namespaces_of(rows, known)
+    slots, twins = _Slots(state, running), Twins(state, known, running, now)
+    sharing = shared_namespaces_of(rows, known)
     yield
     actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), _StopDelays(state), HostSecrets(state, host)
     actions.wait_for_leftovers(_leftovers(rows, known, strays if state_is_current else ()))
@@ -183,6 +186,7 @@ def host_steps(
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
             has_twin, twin_error = twins.holds_back(row)
+            actions.waits += [now + TWIN_POLL_MS] if has_twin else []
             if not actions.kills(row, there) and actions.has_room_for(uuid):
                 shared, is_held = sharing.get(uuid), has_twin or slots.holds_back(row)
                 step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
@@ -200,9 +204,7 @@ def host_steps(
             seen = _observe_failure(row)
         if row.removed is None and seen != row.seen and memory.reported.get(row.id) != seen:
             observations.append(Observation(container_id=row.id, seen=seen))
-    for stray in strays if state_is_current else ():
-        actions.take(_stop_or_remove(stray.external_id, stray, "the cluster does not know it"))
-        yield
+    yield from actions.remove_strays(strays if state_is_current else ())
     return _unless_paused(state, actions.plan(observations, failures, _at_rest(host, running)))
 
 
@@ -344,6 +346,12 @@ class _Actions:
                 self._may_run = False
                 self.leftovers[key] = until
                 self.waits.append(until)
+
+    def remove_strays(self, strays: Iterable[EngineContainer]) -> Steps[None]:
+        """Stop and remove containers that have no row in the state."""
+        for stray in strays:
+            self.take(_stop_or_remove(stray.external_id, stray, "the cluster does not know it"))
+            yield
 
     def note_resolving(self, rows: Iterable[Container]) -> None:
         """One answer serves all containers that wait for the build of an image: the others need not ask."""

@@ -12,6 +12,7 @@ from node.plan.host.agent import HostPlan, plan_host
 from node.plan.host.agent_steps import AgentMemory, Attempt, Create, Start
 from node.plan.leader.placement.staying import _why_writer_stays
 from node.ports import EngineContainer
+from node.state import apply
 from node.state.jobs import ONE_OFF_LABEL
 from node.state.resources.volumes import SHARED_SETTING
 from tests.fakes.states import done, grown, launch, with_service, with_stack
@@ -95,7 +96,8 @@ def test_upgrade_of_the_server_does_not_release_its_twin() -> None:
 def test_twin_on_shared_storage_waits_on_another_host_and_is_not_moved(storage: dict[str, Any]) -> None:
     state = pair(storage, storage | {"requested_host_id": 2})
     first, second = created(state)
-    assert (started(state, first), started(state, second, host=2)) == ([1], [])
+    assert (started(state, first), started(state, second, host=2)) == ([], [])
+    assert started(reported(state, second, host=2), first) == [1]
     assert not started(reported(state, make(state.containers[2]), host=2), first)
     assert _why_writer_stays(state, [reported(state, second, host=2).containers[2]])
 
@@ -136,3 +138,55 @@ def test_others_share_a_volume(first: dict[str, Any], second: dict[str, Any], op
 def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None:
     state = pair({}, {}, feature_level=4)
     assert started(state, *created(state)) == [1]
+
+
+@pytest.mark.parametrize(
+    ("second", "command", "is_twin"),
+    [
+        ({"image_uuid": "docker:postgres:17"}, "", True),
+        ({"image_uuid": "docker:postgis/postgis"}, "", True),
+        ({"environment": {"POSTGRES_DB": "other"}}, "", True),
+        ({"command": ("-c", "work_mem=1GB")}, "", True),
+        ({"command": ("/usr/bin/postgres", "-p", "5433")}, "", True),
+        ({"data_volumes": ("db:/data", "other-logs:/logs")}, "", True),
+        ({"image_uuid": "docker:our-own"}, "docker-entrypoint.sh postgres", True),
+        ({"command": ("psql", "postgres")}, "docker-entrypoint.sh psql postgres", False),
+        ({"entry_point": ("/backup.sh",)}, "/backup.sh", False),
+        ({"data_volumes": ("db:/pg",), "environment": {"PGDATA": "/pg/main"}}, "", True),
+        ({"data_volumes": ("logs:/var/lib/postgresql/archive",), "environment": {"ROLE": "standby"}}, "", False),
+        ({"image_uuid": "docker:redis"}, "", False),
+        ({"data_volumes": ("other:/data", "logs:/logs")}, "", False),
+    ],
+)
+def test_database_server_is_a_twin_in_any_configuration(second: dict[str, Any], command: str, is_twin: bool) -> None:
+    first = {"image_uuid": "docker:postgres:16", "data_volumes": ("db:/data", "logs:/logs")}
+    state = pair(first, first | second)
+    server = make(state.containers[1])
+    assert not is_twin or not started(state, server)
+    assert started(state, server, created(state, command=command)[1]) == ([] if is_twin else [2])
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_twins_on_two_hosts_never_overlap_however_late_a_start_is_reported(seed: int) -> None:
+    rng, state = Random(seed), pair(NFS, NFS | {"requested_host_id": 2})
+    docker, now, starts = dict(enumerate(created(state), 1)), NOW, 0
+
+    def commit(command: c.AnyCommand) -> State:
+        return apply(state, command, at=now).state
+
+    for step in range(400):
+        now += 500
+        host = step // 10 % 2 + 1 if step % 10 == 0 else rng.choice((1, 2))
+        if step % 10 and rng.random() < 0.15:
+            state = commit(c.SetContainerDesired(id=host, desired=rng.choice(("running", "stopped")), why=""))
+            continue
+        result = plan_host(state, host, (docker[host],), FRESH, now, state_is_current=True)
+        if step % 10 == 0:
+            state = commit(c.ReportContainers(node=state.hosts[host].node, observations=result.observations))
+        for action in result.actions:
+            if isinstance(action, Start):
+                docker[host], starts = make(state.containers[host], started=now), starts + 1
+            elif rng.random() < 0.3:
+                docker[host] = replace(docker[host], status="exited", exit_code=0, finished=now)
+        assert [each.status for each in docker.values()] != ["running", "running"], step
+    assert starts
