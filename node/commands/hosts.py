@@ -4,10 +4,11 @@
 network between hosts. `why` is a reason for users and logs.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from node.commands.command import Command
 from node.model import EngineProblem, HostFacts, OrchestratorStatus
+from node.model.features import Since
 from node.model.hosts import HostAlarm
 from protocol.ids import NodeId
 
@@ -54,6 +55,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """What keeps the host's Docker from running containers; empty if it works."""
     disk_is_full: bool | None = None
     is_tunnel_down: bool | None = None
+    may_run_leftovers: Annotated[bool | None, Since(5)] = None
 
 
 class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -23,7 +23,7 @@ from node.capabilities.images.builds import Fetch, name_of, open_login, pull_ima
 from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.foreign import check_foreign_volumes
-from node.commands import Observation, ReportContainers
+from node.commands import Observation, ReportContainers, ReportHost
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import Host, RefusedError, State, host_of_node
@@ -36,6 +36,7 @@ from node.plan.host.agent import (
     plan_ended,
     plan_fenced,
     running_ids,
+    runs_leftovers,
     split_report,
     without_holds,
 )
@@ -332,6 +333,8 @@ class Agent:
         if plan.observations:
             self._memory = note_reported(self._memory, plan.observations)
             nursery.start_soon(self._report, plan.observations)
+        if host.may_run_leftovers and host.up and not runs_leftovers(state, containers):
+            nursery.start_soon(self._report_no_leftovers)
         held = self._quiescer.held() if self._quiescer and plan.actions else ()
         self._begin(nursery, (each for each in plan.actions if each.key not in held))
         return _seconds_until_next_round(plan, now) if has_caught_up else CATCH_UP_POLL
@@ -452,6 +455,10 @@ class Agent:
             return action
         variables = launch.environment | {"CATTLE_SECRET_KEY": container_secret(self._signing_key(), action.key)}
         return dataclasses.replace(action, spec=replace(action.spec, launch=replace(launch, environment=variables)))
+
+    async def _report_no_leftovers(self) -> None:
+        with suppress(Unavailable, RefusedError):  # The next round tries again.
+            await self._consensus.submit(ReportHost(node=self._me, may_run_leftovers=False))
 
     async def _report(self, observations: tuple[Observation, ...]) -> None:
         """Send a report.  Only one is sent at a time, so that reports stay in order."""

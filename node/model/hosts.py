@@ -4,11 +4,12 @@ A node is the Corral daemon on a host. A slot is a container's position in its s
 container. Times are in epoch milliseconds.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.model.drain import Drain
+from node.model.features import Since
 from node.model.orchestration import OrchestratorStatus
 from node.model.row import StatefulRow
 from node.model.volume_moves import Hold, VolumeMove
@@ -133,6 +134,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Whether Docker's disk is nearly full: node.plan.host.disk."""
     is_tunnel_down: bool = False
     """Whether it reports that its tunnel reaches no other host: node.plan.tunnel_health."""
+    may_run_leftovers: Annotated[bool, Since(5)] = False
+    """Whether the host has yet to confirm that the containers that were given up during its outage have stopped."""
     start: str = ""
     """The id of the latest daemon run that the cluster accepted as this host; it reveals cloned data folders."""
     place: str = ""

@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, Host, LeftPod, State
+from node.plan.engine_health import is_engine_responsive
 from node.plan.leader.placement.staying import AwaitedJobs, why_awaits_upgrade, why_unit_stays
 from node.state.jobs import has_ended
 from node.state.rules.affinity import is_global
@@ -52,6 +53,12 @@ def drain_values(
     found += [{"id": f"pod:{pod.name}", "name": pod.name, "progress": pod.progress, "why": pod.why} for pod in pods]
     is_busy = any(each["progress"] in ("moving", "waiting") for each in found)
     return {"containers": found, "deadline": drain.until, "state": "draining" if is_busy else "drained"}
+
+
+def awaits_host_report(host: Host) -> bool:
+    """Return whether a host may still run workloads that the state does not list, so that its drain is not done."""
+    is_starting = host.orchestrator is not None and host.orchestrator.phase == "starting"
+    return host.up and (is_starting or (host.may_run_leftovers and is_engine_responsive(host)))
 
 
 def pods_left(state: State, host: Host) -> Sequence[LeftPod]:

@@ -233,6 +233,12 @@ def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemo
     return actions.plan((), (), frozenset())
 
 
+def runs_leftovers(state: State, have: Sequence[EngineContainer]) -> bool:
+    """Return whether Docker still runs a container that the cluster has given up."""
+    kept = {row.uuid for row in state.containers.values() if row.removed is None}
+    return any(one.status == "running" and one.uuid not in kept for one in pick_own(state, have))
+
+
 def _unless_paused(state: State, plan: HostPlan) -> HostPlan:
     return HostPlan(observations=plan.observations, failures=plan.failures) if state.cluster.is_paused else plan
 

@@ -225,7 +225,7 @@ def report_host(txn: Txn, command: ReportHost) -> Done:
     _check_reported_fields(command)
     if command.address == "":
         raise RefusedError("InvalidFormat", "a host cannot give up its address: no other would reach it", "address")
-    conditions = ("engine_trouble", "disk_is_full", "is_tunnel_down")
+    conditions = ("engine_trouble", "disk_is_full", "is_tunnel_down", "may_run_leftovers")
     reported = {
         field: value
         for field in ("address", "peer_port", "api_port", "overlay_port", "facts", *conditions)
@@ -408,5 +408,5 @@ def mark_host_down(txn: Txn, command: MarkHostDown) -> Done:
 @handles(MarkHostUp)
 def mark_host_up(txn: Txn, command: MarkHostUp) -> Done:
     row = live_host(txn, command.id)
-    txn.put(msgspec.structs.replace(row, up=True))
+    txn.put(msgspec.structs.replace(row, up=True, may_run_leftovers=txn.feature_level >= 5))
     return Done("host", row.id)

@@ -69,15 +69,7 @@ class Outages:
     def _is_back(self, host: str) -> bool:
         seen = self.world.cluster.cluster(host)
         is_current = seen.get("leader") and not seen.get("staleSince") and len(seen["voters"]) >= 3
-        return bool(is_current) and self._agent_state(host) == "active" and not self._has_leftovers(host)
-
-    def _has_leftovers(self, host: str) -> bool:
-        """Return whether a host still runs containers that were rescheduled while it was down.
-
-        They get their usual grace period to stop, and until then the host starts no container.
-        """
-        known = {row["externalId"] for row in self.world.rows("containers") if not row["removed"]}
-        return any(each.id not in known for each in self.world.running(None, [host]))
+        return bool(is_current) and self._agent_state(host) == "active"
 
     def _agent_state(self, host: str) -> str | None:
         return next((row["agentState"] for row in self.world.rows("hosts") if row["hostname"] == host), None)

@@ -11,12 +11,15 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from node.api.derived.drains import awaits_host_report
 from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus
 from node.commands import (
+    Batch,
     CreateContainer,
     CreateService,
     CreateStack,
+    MarkHostDown,
     RemoveService,
     RestartContainer,
     SetContainerDesired,
@@ -599,3 +602,16 @@ async def test_foreign_volume_is_mounted_only_after_an_administrator_has_chosen_
         assert (host.held(), "created outside Corral" in str(host.rows()[0].seen.message)) == ([], True)
         await host.create_service(launch=DATABASE)
         await until(lambda: host.are_running(2))
+
+
+async def test_drain_waits_for_containers_that_were_given_up_during_an_outage(autojump_clock: MockClock) -> None:
+    async with one_host() as host:
+        host.engine.ignores_signals = True
+        await host.create_service(launch=launch(stop_timeout=900))
+        await until(lambda: host.are_running(1))
+        outage = (MarkHostDown(id=1, why=""), RemoveService(id=1), SetContainerDesired(id=1, desired="removed", why=""))
+        await host.consensus.submit(Batch(commands=outage))
+        await trio.sleep(800)
+        assert (host.rows(), [each.status for each in host.held()]) == ([], ["running"])
+        assert awaits_host_report(host.consensus.state.hosts[1])
+        await until(lambda: not awaits_host_report(host.consensus.state.hosts[1]), 150)
