@@ -2,8 +2,8 @@
 
 A Docker daemon has one build cache. A build can write to any cache mount, and can alter a cached layer through a proxy
 or `--add-host`, which are no part of the cache key. An administrator's next build would put that into an image that may
-run privileged. So the two kinds of builds never overlap, and the cache is cleared before a trusted build follows a
-confined one.
+run privileged. Likewise, a key for one stack would get its code into other stacks. So builds of different *scopes*
+never overlap, and the cache is cleared before a build follows one whose scope has fewer or other rights.
 """
 
 from collections import Counter
@@ -14,42 +14,53 @@ from typing import Any
 
 import trio
 
+from node.model.local_images import BuildOptions
 from node.ports import WriteBytes
 from node.store.files import write_private
 
 POLL_INTERVAL = 0.2
+_HOST, _ENVIRONMENT = "host", "environment"
+"""The scopes of builds with and without host privileges. The scope of a key for one stack is `stack-ID`."""
 
 
 class BuildCacheGuard:
     """Admits the builds of one Docker daemon to its cache."""
 
     def __init__(self, marker: Path, clear: Callable[[], Awaitable[bool]]) -> None:
-        """The file `marker` exists while the cache is tainted. `clear` prunes it, and returns whether it is empty."""
+        """The file `marker` lists the confined scopes in the cache. `clear` prunes that, and says if it is empty."""
         self._marker, self._clear = marker, clear
-        self._running = Counter[bool]()
-        """The number of running builds, by whether they are confined."""
+        self._running = Counter[str]()
+        """The number of running builds, by scope."""
         self._queue = trio.StrictFIFOLock()
 
     @asynccontextmanager
-    async def admit(self, say: WriteBytes, *, is_confined: bool) -> AsyncIterator[bool]:
+    async def admit(self, say: WriteBytes, options: BuildOptions) -> AsyncIterator[bool]:
         """Wait for a build's turn, and yield whether it may use the cache. `say` receives notes for the user."""
-        if self._running[not is_confined] or self._queue.locked():
+        scope = f"stack-{options.stack_id}" if options.stack_id else _ENVIRONMENT if options.is_confined else _HOST
+        if self._runs_other_than(scope) or self._queue.locked():
             await say(b"waiting for another build on this host\n")
         async with self._queue:
-            while self._running[not is_confined]:
+            while self._runs_other_than(scope):
                 await trio.sleep(POLL_INTERVAL)
-            must_clear = not is_confined and self._marker.exists()
-            if is_confined:
-                await trio.to_thread.run_sync(write_private, self._marker, b"")
-            else:
+            trusted = {scope, _ENVIRONMENT} if options.is_confined else set()
+            if must_clear := not self._cached_scopes() <= trusted:
                 await self.clear_if_tainted()
-            self._running[is_confined] += 1
+            if options.is_confined:
+                scopes = " ".join(sorted({scope, *self._cached_scopes()}))
+                await trio.to_thread.run_sync(write_private, self._marker, scopes.encode())
+            self._running[scope] += 1
         try:
             if must_clear:
-                await say(b"building without the cache, which a build without host privileges has used\n")
+                await say(b"building without the cache, which a build with fewer or other rights has used\n")
             yield not must_clear
         finally:
-            self._running[is_confined] -= 1
+            self._running[scope] -= 1
+
+    def _runs_other_than(self, scope: str) -> bool:
+        return self._running.total() > self._running[scope]
+
+    def _cached_scopes(self) -> set[str]:
+        return set(self._marker.read_text().split(" ")) if self._marker.exists() else set()
 
     async def clear_if_tainted(self) -> None:
         """Clear the cache if a confined build has used it; raises EngineError."""

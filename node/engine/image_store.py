@@ -97,7 +97,7 @@ class DockerImages:
 
         if options.is_confined and not await buildkit.can_confine(self._url):
             raise EngineError("failed", buildkit.CANNOT_CONFINE)
-        async with self._cache.admit(say, is_confined=options.is_confined) as may_use_cache:
+        async with self._cache.admit(say, options) as may_use_cache:
             options = options if may_use_cache else replace(options, no_cache=True)
             if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
                 engine_id = await buildkit.run_build(

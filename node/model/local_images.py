@@ -45,6 +45,8 @@ class BuildOptions(
 
     Docker then fetches no URLs for the build, and builds that are not confined never use what it leaves in the cache.
     """
+    stack_id: int | None = None
+    """The only stack that the confined requester may change, if any. No other scope uses this build's cache."""
 
 
 class Origin(msgspec.Struct, frozen=True, order=True, array_like=True):

@@ -46,9 +46,9 @@ class Site:
         finally:
             self.sh(host, f"for h in {others}; do node host activate $h; done")
 
-    def as_member(self) -> str:
+    def as_member(self, options: str = "") -> str:
         """Return the variables with which a command uses a new key that has no host privileges."""
-        key = json.loads(self.sh("h1", "node apikey create ci-$$ --json"))
+        key = json.loads(self.sh("h1", f"node apikey create ci-$$ {options} --json"))
         pair = f"CORRAL_ACCESS_KEY={key['publicValue']} CORRAL_SECRET_KEY={key['secretValue']}"
         return f"CORRAL_URL=http://127.0.0.1:8080 {pair}"
 
@@ -114,6 +114,9 @@ def check_confined_builds(site: Site, host: str) -> None:
     assert "BUILT" in build("", f"{cached} test ! -e /cache/poison")
     assert "CACHED" in (again := build("", f"{cached} test ! -e /cache/poison"))
     assert "without the cache" not in again
+    site.sh("h1", f"node stack create other-{host}")
+    assert "BUILT" in build(site.as_member(f"--stack other-{host}"), f"{cached} touch /cache/of-stack")
+    assert "BUILT" in build(member, f"{cached} test ! -e /cache/of-stack")
 
 
 class TestDebian13:

@@ -162,6 +162,7 @@ def _build(call: Call, row: Host, data: Input) -> SocketAccess:
     if field := _privileged_option(options):
         call.require_host_privileges(row.environment_id, f"a build with this {field}", field)
     options["isConfined"] = call.confinement is not None
+    options["stackId"] = call.confinement and call.confinement.stack_id
     try:
         return _ticket(call, row, data["name"], msgspec.convert(options, BuildOptions))
     except msgspec.ValidationError as error:

@@ -1,4 +1,4 @@
-"""No trusted build uses a cache that a confined build has written to."""
+"""No build uses a cache that a build with fewer or other rights has written to."""
 
 from pathlib import Path
 from random import Random
@@ -8,11 +8,16 @@ import trio
 from trio.testing import MockClock
 
 from node.engine.build_cache import BuildCacheGuard
+from node.model.local_images import BuildOptions
+
+BUILDS = [BuildOptions(), *(BuildOptions(is_confined=True, stack_id=stack) for stack in (None, 1, 2))]
+TRUSTED = [{0}, {0, 1}, {0, 1, 2}, {0, 1, 3}]
+"""For each of BUILDS, the builds whose requesters have all its rights."""
 
 
 @pytest.mark.parametrize("seed", range(10))
 async def test_trusted_builds_never_meet_poison(tmp_path: Path, seed: int, autojump_clock: MockClock) -> None:
-    rng, poison, cached, confined = Random(seed), list[int](), list[int](), set[int]()
+    rng, poison, cached, running = Random(seed), set[int](), set[int](), list[int]()
 
     async def clear() -> bool:
         await trio.sleep(rng.random())
@@ -25,18 +30,19 @@ async def test_trusted_builds_never_meet_poison(tmp_path: Path, seed: int, autoj
 
     async def build(guard: BuildCacheGuard, number: int) -> None:
         await trio.sleep(rng.uniform(0, 10))
-        async with guard.admit(say, is_confined=number % 3 == 0) as may_use_cache:
-            if number % 3 == 0:
-                poison.append(number)
-                confined.add(number)
+        async with guard.admit(say, BUILDS[number]) as may_use_cache:
+            poison.add(number)
+            running.append(number)
             await trio.sleep(rng.uniform(0, 2))
-            assert number in confined or not (confined or (may_use_cache and poison))
-            cached.extend([number] * (may_use_cache and number not in confined))
-            confined.discard(number)
+            assert set(running) == {number}
+            if may_use_cache:
+                assert poison <= TRUSTED[number]
+                cached.add(number)
+            running.remove(number)
 
     for _ in range(3):  # The daemon restarts.
         async with trio.open_nursery() as nursery:
             guard = BuildCacheGuard(tmp_path / "marker", clear)
-            for number in range(9):
-                nursery.start_soon(build, guard, number)
-    assert cached
+            for number in range(40):
+                nursery.start_soon(build, guard, number % len(BUILDS))
+    assert len(cached) == len(BUILDS)
