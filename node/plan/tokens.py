@@ -24,7 +24,7 @@ _VERSION, _VARIANT = 8, 0b10
 
 
 class TokenCreator(msgspec.Struct, frozen=True):
-    """Who created a join token: root on a host, a user account, or an administrator's API key that has no account."""
+    """Who created a join token: root on a host, an account with a session, or an API key."""
 
     kind: Literal["root", "account", "key"] = "root"
     number: int = 0
@@ -93,4 +93,7 @@ def _may_make(state: State, creator: TokenCreator) -> bool:
             return is_in and account is not None and (account.kind, account.state) == ("admin", "active")
         case "key":
             key = state.api_keys.get(creator.number)
-            return key is not None and key.state == "active" and (key.environment_id, key.account_id) == (None, None)
+            if key is None or key.state != "active" or key.environment_id is not None:
+                return False
+            accounts = filter(None, (key.account_id, key.issuer.account_id if key.issuer else None))
+            return all(_may_make(state, TokenCreator("account", each)) for each in accounts)

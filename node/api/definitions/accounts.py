@@ -176,6 +176,8 @@ def _check_may_add_login(call: Call, account_id: int) -> None:
     """Refuse non-administrators if a new login could take a provider user's name, or bypass the second factor."""
     if (why := why_no_delegation(call, "logins")) is not None:
         raise ApiError("Forbidden", why)
+    if call.caller.key_id is not None and call.caller.kind != "admin":
+        raise ApiError("Forbidden", "a key adds no login, which would outlive it: log in, or ask an administrator")
     is_guarded = active_provider(call.state) is not None or factor_of(call.state, account_id) is not None
     if is_guarded and call.caller.kind != "admin":
         raise ApiError("Forbidden", "with a login provider or a second factor, only an administrator adds a login")

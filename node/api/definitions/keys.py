@@ -27,7 +27,7 @@ from node.api.definitions.definition import Action, Creation, Definition, Input,
 from node.api.definitions.field_flags import CREATE, NULLABLE, FieldFlag
 from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
-from node.auth.access import Caller, issuer_role, key_caller
+from node.auth.access import issuer_role, key_caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
@@ -232,7 +232,7 @@ def _create_token(call: Call, data: Input) -> Creation:
     environment_id = environment_for_new(call) if data.get("accountId") is None else int(data["accountId"])
     token = new_join_token(format_id("project", environment_id) or "", ca_digest(call), call.rng)
     command = CreateToken(
-        uuid=new_token_uuid(_maker(call.caller), call.rng),
+        uuid=new_token_uuid(_token_creator(call), call.rng),
         environment_id=environment_id,
         token_id=token.token_id,
         secret_hash=token_secret_hash(token.secret),
@@ -254,8 +254,10 @@ def _create_token(call: Call, data: Input) -> Creation:
     return Creation(seal, shown)
 
 
-def _maker(caller: Caller) -> TokenCreator:
-    if caller.account_id is not None:
+def _token_creator(call: Call) -> TokenCreator:
+    caller = call.caller
+    # Hosts of release 0.4 refuse a token whose creator is an account's key.
+    if caller.account_id is not None and (caller.key_id is None or call.state.feature_level < 5):
         return TokenCreator("account", caller.account_id)
     return TokenCreator() if caller.key_id is None else TokenCreator("key", caller.key_id)
 

@@ -99,6 +99,23 @@ async def test_expiring_key_of_an_account_makes_no_other_credentials(site: Site,
     assert (await site.ask("POST", what, {})).status == 403
 
 
+async def test_join_token_ends_with_the_key_of_an_account_that_made_it(site: Site) -> None:
+    site.role = "admin"
+    leaked = await use_new_key(site)
+    url = (await site.ask("POST", f"{INSIDE}/registrationtokens", {})).body["links"]["self"]
+    assert leaked["accountId"] != "1a5"
+    assert (await site.world.root.get(url)).body["description"] is None
+    await site.world.root.ask("DELETE", leaked["links"]["self"])
+    assert "refused" in (await site.world.root.get(url)).body["description"]
+
+
+async def test_key_of_an_ordinary_account_adds_no_login(site: Site) -> None:
+    site.role = "user"
+    await use_new_key(site)
+    answer = await site.ask("POST", "passwords", {"publicValue": "backdoor", "secretValue": "a long password"})
+    assert (answer.status, "would outlive it" in answer.body["detail"]) == (403, True)
+
+
 async def test_limit_that_would_not_hold_is_refused(site: Site) -> None:
     foreign = next(row.id for row in site.start.stacks.values() if row.environment_id == 7)
     for site.role, body, status in (
