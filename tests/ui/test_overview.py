@@ -112,7 +112,8 @@ def test_service_shows_configuration_and_usage_and_values_only_when_asked(page: 
     shown.get_by_role("button").click()
     expect(shown).to_contain_text("hunter2")
     with page.expect_response("**/services/*/usage?period=hour") as asked:
-        page.get_by_role("tab", name="Usage").click()
+        page.get_by_role("tab", name="Containers").click()
+        shown.get_by_text("Usage").click()
     assert asked.value.ok
     expect(shown.get_by_role("figure")).to_have_count(4)
 

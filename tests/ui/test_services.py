@@ -316,12 +316,12 @@ def test_back_forward_and_reload_keep_tab_and_filter(page: Page, shop: Shop) -> 
     page.goto(shop.page_of(service))
     endpoint = f"http://{shop.nodes[0].address}:{PORT + 1}"
     expect(page.locator(f"a[href^='{endpoint}']").first).to_be_visible()
-    page.get_by_role("tab", name="Versions").click()
+    page.get_by_role("tab", name="Configuration").click()
     page.keyboard.type("gc")
     expect(page.get_by_role("heading", name="Containers", level=1)).to_be_visible()
     page.get_by_label("Filter: Containers").press_sequentially("kept_2")
     page.go_back()
-    expect(page.get_by_role("tab", selected=True)).to_contain_text("Versions")
+    expect(page.get_by_role("tab", selected=True)).to_contain_text("Configuration")
     for step in (page.go_forward, page.reload):
         step()
         expect(page.get_by_label("Filter: Containers")).to_have_value("kept_2")

@@ -1,5 +1,6 @@
 /** One service: how it is, how many containers it has, and all that can be done with it. */
 
+import type { ComponentType } from "preact";
 import { post } from "../../api/client.ts";
 import {
   digestOf,
@@ -24,7 +25,7 @@ import { Power } from "../../parts/power.tsx";
 import { Scale } from "../../parts/scale.tsx";
 import { ServiceFence } from "../../parts/service-fence.tsx";
 import { State, toneOf } from "../../parts/state.tsx";
-import { type Tab, Tabs } from "../../parts/tabs.tsx";
+import { type Tab, Tabs, withSections } from "../../parts/tabs.tsx";
 import { Timeline, timelineTitle } from "../../parts/timeline.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { backupsTitle, Volumes } from "../../parts/volumes.tsx";
@@ -118,52 +119,39 @@ function tabsOf(service: Service): (Tab | false)[] {
   const runs = runsContainers(service);
   const launches = [service.launchConfig, ...(service.secondaryLaunchConfigs ?? [])];
   const hasVolumes = !!service.anonymousVolumes || launches.some((each) => each?.dataVolumes?.length);
+  const { usage, placement, launchVersions } = service.links;
+  const part = (id: string, label: string, Content: ComponentType<{ service: Service }>): Tab => ({
+    id,
+    label,
+    show: () => <Content key={service.id} service={service} />,
+  });
   return [
     isBalancer(service) && { id: "traffic", label: words.traffic, show: () => <Traffic service={service} /> },
-    runs && { id: "containers", label: common.containers, show: () => <Containers service={service} /> },
-    !!service.selectorContainer && {
-      id: "selected",
-      label: words.selected,
-      show: () => <Selected service={service} />,
-    },
-    runs && {
-      id: "configuration",
-      label: configWords.title,
-      show: () => <Configuration key={service.id} service={service} />,
-    },
-    runs &&
-      !!service.links["usage"] && {
-        id: "usage",
-        label: configWords.usage,
-        show: () => <Usage history={service.links["usage"]} />,
-      },
-    runs && { id: "ports", label: common.ports, show: () => <Ports service={service} /> },
-    hasVolumes && { id: "backups", label: backupsTitle(), show: () => <Volumes serviceId={service.id} /> },
-    { id: "links", label: words.links, show: () => <Links service={service} /> },
-    !!service.launchConfig && { id: "labels", label: common.labels, show: () => <Labels service={service} /> },
+    withSections(
+      runs && part("containers", common.containers, Containers),
+      !!service.selectorContainer && part("selected", words.selected, Selected),
+      runs && !!usage && { id: "usage", label: configWords.usage, show: () => <Usage history={usage} /> },
+      runs && !!placement && part("placement", placementTitle(), Placement),
+    ),
     runs &&
       mayUse("service", "logs") && {
         id: "logs",
         label: common.logs,
         show: () => <Logs list="services" id={service.id} />,
       },
+    withSections(
+      runs && part("configuration", configWords.title, Configuration),
+      runs && part("ports", common.ports, Ports),
+      part("links", words.links, Links),
+      !!service.launchConfig && part("labels", common.labels, Labels),
+      runs && !!launchVersions && part("versions", versionsTitle(), Versions),
+    ),
+    hasVolumes && { id: "backups", label: backupsTitle(), show: () => <Volumes serviceId={service.id} /> },
     {
       id: "timeline",
       label: timelineTitle(),
       show: () => <Timeline of={service.id} versions={[service, containers]} />,
     },
-    runs &&
-      !!service.links["placement"] && {
-        id: "placement",
-        label: placementTitle(),
-        show: () => <Placement service={service} />,
-      },
-    runs &&
-      !!service.links["launchVersions"] && {
-        id: "versions",
-        label: versionsTitle(),
-        show: () => <Versions service={service} />,
-      },
   ];
 }
 
