@@ -70,6 +70,7 @@ def test_balancer_loses_no_request_in_an_upgrade_a_bad_configuration_and_a_reloa
     assert set(load.output().splitlines()) == {"nginx:1.8-alpine", "nginx:1.9-alpine"}
     status = read(cluster, f"{path}/status")
     assert (status["answered"], status["errors"], [each["state"] for each in status["targets"]]) == (1, 0, ["up"] * 3)
+    assert sum(each["requests"] for each in status["services"]) > 0
 
 
 @pytest.mark.tier(4)

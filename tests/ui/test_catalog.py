@@ -125,7 +125,6 @@ def test_template_is_launched_upgraded_and_rolled_back(page: Page, admin: Admin,
     expect(page.get_by_role("region", name="Plan")).to_contain_text("wiki:2.0")
     page.get_by_label("I trust this template").check()
     page.get_by_role("button", name="Upgrade").click()
-    page.get_by_role("tab", name="Releases").click()
     expect(page.get_by_role("row").filter(has_text="image wiki:2.0")).to_contain_text("Succeeded", timeout=60_000)
     expect(page.get_by_role("link", name="shop/wiki 2.0")).to_be_visible()
     assert admin.ask("GET", path)["environment"] == answers | {"PEER": "wiki/web"}
@@ -133,7 +132,6 @@ def test_template_is_launched_upgraded_and_rolled_back(page: Page, admin: Admin,
     page.get_by_role("button", name="Roll back").click()
     page.get_by_role("dialog").get_by_role("button", name="Roll back").click()
     expect(page.get_by_text("Rollback to release 1")).to_be_visible()
-    page.get_by_role("tab", name="Services").click()
     link = page.get_by_role("link", name="New major version: 2.0")
     expect(link).to_be_visible()
     expect(page.get_by_role("region", name="Services", exact=True)).to_contain_text("wiki:1.0")

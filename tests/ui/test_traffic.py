@@ -174,7 +174,14 @@ def test_service_gets_a_domain_and_a_stable_address(page: Page, cluster: LightCl
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("link", name="wiki.test")).to_be_visible()
     expect(page.get_by_role("link", name="shop.test/api")).to_have_count(0)
-    page.get_by_role("link", name="Stacks", exact=True).click()
+    counts = [{"serviceId": service_named(cluster, "nginx")["id"], "requests": 321, "errors": 17}]
+    status = {"containers": 3, "answered": 2, "services": counts}  # These nodes run no HAProxy.
+    page.route("**/loadbalancerservices/*/status", lambda route: route.fulfill(json=status))
+    page.get_by_role("main").get_by_role("link", name="Default", exact=True).click()
+    expect(page.get_by_role("row", name="wiki.test").get_by_role("cell")).to_contain_text(["nginx", "321", "17"])
+    expect(page.get_by_text("Counted by 2 of 3 balancers")).to_be_visible()
+    page.unroute("**/loadbalancerservices/*/status")
+    page.get_by_role("link", name="Stacks", exact=True).first.click()
     expect(page.get_by_role("region", name="Default").get_by_role("link", name="wiki.test")).to_be_visible()
     page.get_by_role("link", name="balancer", exact=True).click()
     expect(page.get_by_role("row", name="wiki.test")).to_contain_text("Default/nginx")

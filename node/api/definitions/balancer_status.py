@@ -35,7 +35,8 @@ async def _write(call: Call, row: Service) -> Response:
     status = mark_failing_targets(await call.node.balancers.status_of(row.id, [host for host in hosts if host.up]))
     targets = [_target(call, each) for each in status.targets]
     values = {"type": "balancerStatus", "containers": len(running), "answered": status.containers}
-    values |= {**_counts(status), "targets": targets}
+    services = [{"serviceId": format_id("service", each.service_id), **_counts(each)} for each in status.services]
+    values |= {**_counts(status), "targets": targets, "services": services}
     return Response(200, msgspec.json.encode(values), (("Content-Type", _JSON), ("Cache-Control", "no-store")))
 
 

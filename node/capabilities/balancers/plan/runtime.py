@@ -123,7 +123,8 @@ def read_status(shown: StatsByProxy, layout: BalancerLayout | None, targets: Bal
             if name != "BACKEND":
                 rows.append(_target_status(stats, *known.get(name, (name, 0, 0))))
     ports = [shown.get(f"port_{each.port}", {}).get("FRONTEND", ProxyStats("")) for each in layout.listeners]
-    return BalancerStatus(containers=1, targets=tuple(rows), **sums_of(ports))
+    services = tuple(read_backends(shown, layout).values())
+    return BalancerStatus(containers=1, targets=tuple(rows), services=services, **sums_of(ports))
 
 
 def read_backends(shown: StatsByProxy, layout: BalancerLayout | None) -> dict[str, BackendCounts]:

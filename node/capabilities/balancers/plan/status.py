@@ -48,6 +48,8 @@ class BalancerStatus(Counts, frozen=True, kw_only=True):
     containers: int = 0
     """The number of HAProxy containers whose counters are included."""
     targets: tuple[TargetStatus, ...] = ()
+    services: tuple[BackendCounts, ...] = ()
+    """The counters of the services behind HTTP rules. Unlike those of targets, they outlast a service's containers."""
 
 
 def combine_statuses(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
@@ -57,12 +59,17 @@ def combine_statuses(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
     """
     found = list(statuses)
     same: dict[str, list[TargetStatus]] = {}
+    backends: dict[int, list[BackendCounts]] = {}
     for status in found:
+        for backend in status.services:
+            backends.setdefault(backend.service_id, []).append(backend)
         for each in status.targets:
             same.setdefault(each.target, []).append(each)
     targets = [msgspec.structs.replace(min(rows, key=_rank), **sums_of(rows)) for rows in same.values()]
     listed = tuple(sorted(targets, key=_rank)[:MAX_TARGETS])
-    return BalancerStatus(containers=sum(each.containers for each in found), targets=listed, **sums_of(found))
+    services = tuple(BackendCounts(service_id=key, **sums_of(backends[key])) for key in sorted(backends)[:MAX_TARGETS])
+    containers = sum(each.containers for each in found)
+    return BalancerStatus(containers=containers, targets=listed, services=services, **sums_of(found))
 
 
 def mark_failing_targets(status: BalancerStatus) -> BalancerStatus:

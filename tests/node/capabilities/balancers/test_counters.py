@@ -7,6 +7,7 @@ from trio.testing import MockClock
 from node.capabilities.balancers.counters import CACHE_TTL, BalancerCounters
 from node.capabilities.balancers.plan.status import (
     MAX_TARGETS,
+    BackendCounts,
     BalancerStatus,
     TargetState,
     TargetStatus,
@@ -70,3 +71,9 @@ def test_long_list_of_targets_is_cut_and_keeps_those_that_are_down() -> None:
     targets = [TargetStatus(target=f"a:{port}", state="up") for port in range(MAX_TARGETS)]
     listed = combine_statuses([BalancerStatus(targets=(*targets, TargetStatus(target="z:1", state="down")))]).targets
     assert (len(listed), listed[0].target) == (MAX_TARGETS, "z:1")
+
+
+def test_counters_of_a_service_are_summed_over_its_backends_and_hosts() -> None:
+    host = BalancerStatus(services=tuple(BackendCounts(service_id=each, requests=5, errors=1) for each in (2, 1, 2)))
+    summed = combine_statuses([host, host, BalancerStatus()]).services
+    assert [(each.service_id, each.requests, each.errors) for each in summed] == [(1, 10, 2), (2, 20, 4)]

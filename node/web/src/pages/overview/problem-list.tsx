@@ -230,7 +230,7 @@ function pageOf({ kind, subjectType, subjectId, subjectName, accountId }: Proble
   const pages: Record<string, () => string | undefined> = {
     service: () => ofService(subjectId),
     domain: () => ofService(known?.rows("domains").find((each) => each.name === subjectName)?.serviceId),
-    environment: () => `apps/stacks/${subjectId}?tab=releases`,
+    environment: () => `apps/stacks/${subjectId}`,
     host: () => `infra/hosts/${subjectId}`,
     container: () => `infra/containers/${subjectId}`,
     certificate: () => "infra/certificates",

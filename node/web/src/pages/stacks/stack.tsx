@@ -1,4 +1,4 @@
-/** One stack: its services as a list, as a graph and as compose files, and what happened to it. */
+/** One stack: its domains, services and releases, its graph and compose files, and what happened to it. */
 
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
@@ -23,11 +23,11 @@ import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { NewPasswords, StackOrigin } from "../catalog/origin.tsx";
 import { EditNames } from "../services/service-dialogs.tsx";
-import { FirstDomain } from "../services/service-domains.tsx";
 import { otherKinds, ServiceMenu, servicePath } from "../services/service-menu.tsx";
 import { Ways } from "../services/service-upgrade.tsx";
 import { Compose } from "./stack-compose.tsx";
 import { DeleteStack, StopStack, stackWords, ToggleIsolation } from "./stack-dialogs.tsx";
+import { StackDomains } from "./stack-domains.tsx";
 import { LatestRelease, Releases, releaseWords } from "./stack-releases.tsx";
 import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 
@@ -41,6 +41,7 @@ const words = speak(
     addService: "Add service",
     startAll: "Start all",
     parts: "Parts of the stack",
+    overview: "Overview",
     graph: "Graph",
     fromFiles: "Upgrade from files",
     warnings: (n: number) => `In its files, but without effect (${n})`,
@@ -55,6 +56,7 @@ const words = speak(
     addService: "添加服务",
     startAll: "全部启动",
     parts: "应用栈的各部分",
+    overview: "概览",
     graph: "关系图",
     fromFiles: "从文件升级",
     warnings: (n: number) => `文件中未生效的内容（${n}）`,
@@ -91,8 +93,7 @@ export default function StackPage({ params }: PageProps) {
       <Tabs
         label={words.parts}
         tabs={[
-          { id: "list", label: common.services, show: () => <Services services={services} /> },
-          !!stack.release && { id: "releases", label: releaseWords.title, show: () => <Releases stack={stack} /> },
+          { id: "list", label: words.overview, show: () => <Overview stack={stack} services={services} /> },
           { id: "graph", label: words.graph, show: () => <ServiceGraph services={services} /> },
           !!stack.actions["exportconfig"] &&
             !services.some(isBuiltIn) && { id: "compose", label: "Compose", show: () => <Compose stack={stack} /> },
@@ -115,6 +116,17 @@ export default function StackPage({ params }: PageProps) {
         ]}
       />
     </>
+  );
+}
+
+function Overview({ stack, services }: { stack: Environment; services: readonly Service[] }) {
+  return (
+    <div class="stack">
+      <StackDomains services={services} />
+      <Services services={services} />
+      {stack.release && <h2 class="section">{releaseWords.title}</h2>}
+      {stack.release && <Releases stack={stack} />}
+    </div>
   );
 }
 
@@ -293,12 +305,7 @@ const columns = (): readonly Column<Service>[] => [
     id: "ports",
     head: common.ports,
     class: "nowrap",
-    cell: (row) => (
-      <>
-        <FirstDomain service={row} />
-        <Endpoints urls={endpointUrls(row)} />
-      </>
-    ),
+    cell: (row) => <Endpoints urls={endpointUrls(row)} />,
   },
   { id: "tools", head: "", class: "tools", cell: (row) => <ServiceMenu service={row} /> },
 ];
