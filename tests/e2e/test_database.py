@@ -46,12 +46,14 @@ class Database:
     cluster: Cluster
     stack: str
 
-    def deploy(self, *, first_start: str = "true", start_period: str = "2m") -> "subprocess.CompletedProcess[str]":
+    def deploy(
+        self, *, first_start: str = "true", start_period: str = "2m", options: str = ""
+    ) -> "subprocess.CompletedProcess[str]":
         folder, lab = f"/run/{self.stack}", self.cluster.lab
         lab.exec("h1", ["mkdir", folder])
         lab.exec("h1", ["tee", f"{folder}/compose.yaml"], input=COMPOSE_FILE % start_period)
         lab.exec("h1", ["tee", f"{folder}/import.sh"], input=first_start)
-        return lab.exec("h1", ["sh", "-c", f"cd {folder}; node compose up -d"], check=False, timeout=200)
+        return lab.exec("h1", ["sh", "-c", f"cd {folder}; node compose up -d {options}"], check=False, timeout=200)
 
     def compose(self, words: str, **services: object) -> "subprocess.CompletedProcess[str]":
         """Run `node compose` with a file that has these services."""
@@ -172,7 +174,7 @@ def test_import_that_outlasts_the_health_check_is_not_cut_short(database: Databa
 def test_schedule_of_the_environment_backs_up_a_first_import_that_no_backup_may_stop(
     cluster: Cluster, database: Database
 ) -> None:
-    database.deploy(first_start="sleep 600", start_period="0s")
+    assert database.deploy(first_start="sleep 600", start_period="0s", options="--wait-timeout 20").returncode
     started = cluster.find(database.name)["startedAt"]
     stopped = cluster.lab.exec(
         "h1", ["node", "volume", "backup", "schedule", "--mode", "stopped"], check=False, timeout=200
