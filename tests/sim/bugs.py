@@ -1638,6 +1638,13 @@ BUGS: tuple[Bug, ...] = (
         "found = {row.uuid: row for",
         STATE_AND_SERVICES,
     ),
+    Bug(
+        "rollback overlooks the images of other services on a volume",
+        "node.capabilities.redeploys.rollbacks",
+        "{} if downgrades else _writes_since(view, target)",
+        "{}",
+        SERVICES,
+    ),
 )
 
 

@@ -7,12 +7,15 @@ not in the state.  A slot that a fault has hit may cost one container; all other
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import groupby
 from random import Random
 from typing import Any, Literal
 
 from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.redeploys.releases import plan_release
+from node.capabilities.redeploys.rollbacks import StackView
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
@@ -28,6 +31,8 @@ from tests.sim.state_secrets import MOUNT, type_value
 ACTS = 3
 PATIENCE = 400
 """Ticks in which anything must come about."""
+RENAMED_DATA = ("rows:/rows",)
+"""The mounts of a service that a release renames."""
 STORM_MS = 30_000
 """How long faults begin in an act that has any."""
 KINDS: dict[str, dict[str, Any]] = {
@@ -85,6 +90,8 @@ class ServicesStory:
         """By uuid, also those that the state has forgotten."""
         self._job_runs: dict[tuple[Slot, str], tuple[str, int]] = {}
         """Slot and image of a job → uuid and start time of its run."""
+        self._writers: dict[tuple[int, str], str] = {}
+        """Start time and uuid of each run of a container with RENAMED_DATA → the id of its image."""
 
     @property
     def trace(self) -> str:
@@ -118,6 +125,7 @@ class ServicesStory:
         acts += [self._sicken] * 2 if self.service.launch.health_check else []
         # Containers that move by themselves would break the promises of later acts.
         chosen = [self._lose_host] if self.kind == "balanced" else [*self.rng.choices(acts, k=ACTS), self._last_act]
+        chosen += [self._rename] if self.kind in ("plain", "with a port") else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -545,7 +553,36 @@ class ServicesStory:
         await self._wait(8)
         self._ask(c.RemoveService(id=job))
 
+    async def _rename(self) -> None:
+        """A release gives a volume to a new service and fails.  The old one returns only if that never ran."""
+        world, image = self.world, self.rng.choice([IMAGES[1], IMAGES[1], "web:missing"])
+        self._begin(self.scale, self.scale + 3, may_storm=False)
+        for machine in world.machines:
+            machine.engine.lost_image = ""
+        old = self._create_other(data_volumes=RENAMED_DATA)
+        await self._release("succeeded", c.UpdateService(id=old, scale=1))
+        new = self._create_other(data_volumes=RENAMED_DATA, image_uuid=f"docker:{image}", starts=False)
+        broken = self._create_other(image_uuid="docker:web:missing", starts=False)
+        scales = (c.UpdateService(id=each, scale=1) for each in (new, broken))
+        await self._release("failed", *scales, c.ActivateService(id=new), c.ActivateService(id=broken), retired=(old,))
+        await self._wait(10)
+        self._require((new if image in IMAGES else old, 1) in self._serving(), "nothing serves the data")
+        for each in (old, new, broken):
+            world.ask(c.RemoveService(id=each))
+
     # What acts have in common.
+
+    async def _release(self, outcome: str, *changes: c.ServiceCommand, retired: tuple[int, ...] = ()) -> None:
+        """Deploy a release, and advance it as the leader does until it has ended."""
+        world = self.world
+        self._ask(c.DeployRelease(id=1, key="scene", changes=changes, retired=retired))
+        for _ in range(PATIENCE):
+            await self._wait(1)
+            if not (release := world.state.stacks[1].releases[-1]).is_open:
+                break
+            if step := plan_release(StackView(world.state, world.state.stacks[1]), release, world.now):
+                self._ask(step.command)
+        self._require(release.state == outcome, f"the release is {release.state}: {release.message}")
 
     def _set_secret(self) -> None:
         command = type_value(self.world.state, Random(self.world.now))
@@ -577,12 +614,12 @@ class ServicesStory:
         self._ask(upgrade)
         return image
 
-    def _create_other(self, **options: Any) -> int:
+    def _create_other(self, *, starts: bool = True, **options: Any) -> int:
         """Add a service without containers to the stack."""
         name = f"other{len(self.world.state.services)}-{self.world.now}"
         launch = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", health_check=self.service.launch.health_check)
         launch = replace(launch, **options)
-        self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, scale=0, start_on_create=True))
+        self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, scale=0, start_on_create=starts))
         return max(self.world.state.services)
 
     def _by_hand(self, row: Container, desired: Literal["stopped", "removed"]) -> None:
@@ -630,6 +667,7 @@ class ServicesStory:
             self._check()
             self._check_jobs()
             self._check_data()
+            self._check_images_on_data()
 
     async def _until(self, holds: Callable[[], bool], otherwise: str, ticks: int = PATIENCE) -> None:
         for _ in range(ticks):
@@ -699,6 +737,14 @@ class ServicesStory:
             if row.service_id == 1 and not row.sidekick and one.status == "running":
                 has = machine.id, machine.engine.mounts_of(one.external_id).get("/data")
                 self._require(has in self._data.values(), f"{row.name} runs without its data")
+
+    def _check_images_on_data(self) -> None:
+        """No image returns unasked to a volume on which another has started since, whatever their services are."""
+        for _, one in self.world.held():
+            if one.started is not None and self._known[one.uuid].launch.data_volumes == RENAMED_DATA:
+                self._writers[one.started, one.uuid] = one.image_id
+        images = [image for image, _ in groupby(image for _, image in sorted(self._writers.items()))]
+        self._require(len(images) == len(set(images)), "an earlier image runs on data that a later one has used")
 
     def _is_at_rest(self) -> bool:
         """Whether the hosts are well, and run one unit for each slot and nothing else."""

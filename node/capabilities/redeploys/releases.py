@@ -179,7 +179,7 @@ def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.A
             step, state="failed", changes=tuple(each for each in confirmations if each.id in release.watched)
         )
     plan = plan_rollback(view, good, release.watched, downgrades=False)
-    exceptions = [f"{name} keeps its new image, which has started on its data" for name in plan.kept] + plan.obstacles
+    exceptions = [f"{name} {why}" for name, why in plan.kept.items()] + plan.obstacles
     outcome = f"rolled back to release {good.number}" + (f", but {'; '.join(exceptions)}" if exceptions else "")
     return replace(step, state="rolling-back", message=f"{step.message}; {outcome}", changes=tuple(plan.changes))
 

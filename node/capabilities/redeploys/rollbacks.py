@@ -1,13 +1,14 @@
 """Plans the commands that take a stack back to one of its releases, automatically or at a user's request.  Pure.
 
 A rollback never removes a service, abandons a volume or runs a completed job again: an old migration may fail on a new
-schema. It gives a service an earlier image only with consent once a newer one has started on the service's data.
+schema. Once a newer image of any service has started on a volume, an earlier one returns to it only with consent.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import takewhile
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -28,7 +29,7 @@ from node.state.builds import is_current_version
 from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
-from node.state.resources.volumes import anonymous_data, may_lose_data, sources_of
+from node.state.resources.volumes import anonymous_data, may_lose_data, overlap, sources_of
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data
@@ -73,10 +74,17 @@ class RollbackPlan:
     """The way back to a release."""
 
     changes: list[c.ServiceCommand] = field(default_factory=list)
-    kept: list[str] = field(default_factory=list)
-    """The names of the services that stay as they are, because another image has started on their data."""
+    kept: dict[str, str] = field(default_factory=dict)
+    """The services that stay as they are because another image has started on their data: name → explanation."""
     obstacles: list[str] = field(default_factory=list)
     """Why other services cannot go back."""
+
+
+class DataUse(NamedTuple):
+    """A named volume or a folder, and the digest or id of an image that mounts it writable; empty if unknown."""
+
+    source: str
+    image: str
 
 
 def writes_data(view: StackView, service: Service) -> bool:
@@ -122,33 +130,47 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
     `downgrades` is the user's consent to run earlier images on data that later ones have used.
     """
     plan, wanted = RollbackPlan(), {each.id: each for each in target.services}
+    added, restored, restarted = list[Service](), list[ReleasedService](), list[Service]()
+    later_writes = {} if downgrades else _writes_since(view, target)
     for service_id in sorted(wanted.keys() | view.services.keys() if only is None else only):
         row, released = view.services.get(service_id), wanted.get(service_id)
         if row is None:
             plan.obstacles += [f"{released.name} has been removed"] if released else []
         elif released is None:
-            plan.changes += _withdraw(view, row, target, is_automatic=only is not None)
-        elif not downgrades and _has_used_data(view, row, released):
-            plan.kept.append(row.name)
+            added.append(row)
+        elif not downgrades and (why := _why_data_forbids(view, row, released, later_writes)):
+            plan.kept[row.name] = why
         elif isinstance(way := _restore_version(view, row, released), str):
             plan.obstacles.append(f"{row.name} {way}")
         else:
             if only is None:
                 released = replace(released, settings=replace(released.settings, scale=row.scale))
             plan.changes += (*_restore_settings(view, row, released), *way)
+            restored.append(released)
             if not STATE_TRAITS[row.state].runs and (only is None or row.id in view.stack.releases[-1].retired):
                 plan.changes.append(c.ActivateService(id=row.id))
+                restarted.append(row)
+    for row in added:
+        runs_on = only is not None and _may_be_importing_alone(view, row, restarted)
+        # These come first, since a domain must be free before it returns to its earlier service.
+        plan.changes[:0] = _withdraw(row, restored, stops=not runs_on)
     return plan
 
 
-def _withdraw(view: StackView, row: Service, target: Release, *, is_automatic: bool) -> Iterator[c.ServiceCommand]:
-    """Stop a service that `target` lacks.  Unasked, one with data runs on, since it may be in its first import."""
-    taken = {route_of(domain) for each in target.services for domain in each.settings.domains or ()}
+def _withdraw(row: Service, restored: Sequence[ReleasedService], *, stops: bool) -> Iterator[c.ServiceCommand]:
+    """Take the domains of the `restored` services from a service that was added later, and stop it if wanted."""
+    taken = {route_of(domain) for each in restored for domain in each.settings.domains or ()}
     if (domains := tuple(each for each in row.domains if route_of(each) not in taken)) != row.domains:
         yield c.UpdateService(id=row.id, domains=domains)
-    is_importing = _runs(view, row) and writes_data(view, row)
-    if "deactivate" in STATE_TRAITS[row.state].moves and not (is_automatic and is_importing):
+    if stops and "deactivate" in STATE_TRAITS[row.state].moves:
         yield c.DeactivateService(id=row.id)
+
+
+def _may_be_importing_alone(view: StackView, row: Service, restarted: Sequence[Service]) -> bool:
+    """Whether a new service may be in its first import, on data to which none of the `restarted` services returns."""
+    taken = {use.source for each in restarted for use in _writes_of(each)}
+    is_shared = any(overlap(use.source, source) for use in _writes_of(row) for source in taken)
+    return _runs(view, row) and writes_data(view, row) and not is_shared
 
 
 def _runs(view: StackView, row: Service) -> bool:
@@ -162,18 +184,64 @@ def is_completed_job(view: StackView, row: Service) -> bool:
     return 0 < len(rows) == sum(each.seen.exit_code == 0 for each in ended)
 
 
-def _has_used_data(view: StackView, row: Service, released: ReleasedService) -> bool:
-    """Whether an image that `released` lacks may have started on the service's data since.
+def _versions_since(view: StackView, row: Service, number: int | None) -> list[Service | LaunchVersion]:
+    """Return the versions of a service that may have started after the version `number`; with None, at any time.
 
-    Hosts report late, so a container that exists in Docker and is meant to run counts as started.
+    Hosts report late, so a container that is meant to run counts as started once it exists in Docker. That of a new
+    service waits for no predecessor, and counts unless its host has reported a failure.
     """
-    earlier = takewhile(lambda each: each.number != released.version, reversed(row.launch_history))
-    later: list[Service | LaunchVersion] = [] if row.launch_number == released.version else [row, *earlier]
-    used = [each for each in later if not each.never_ran]
-    if later and any(each.seen.external_id for each in view.present(row)):
-        used.append(row)
+    if row.launch_number == number:
+        return []
+    earlier = takewhile(lambda each: each.number != number, reversed(row.launch_history))
+    used: list[Service | LaunchVersion] = [each for each in earlier if not each.never_ran]
+    reports = (each.seen for each in view.present(row))
+    may_run = any(seen.external_id or (number is None and seen.status != "error") for seen in reports)
+    return [*used, row] if may_run or not row.never_ran else used
+
+
+def _has_used_data(view: StackView, row: Service, released: ReleasedService) -> bool:
+    """Whether an image of the service itself that `released` lacks may have started on its data since."""
+    used = _versions_since(view, row, released.version)
     digests = {build.digest or build.id for each in used for build in each.builds.values()}
     return bool(digests - {*released.images.values()}) and writes_data(view, row) and not is_completed_job(view, row)
+
+
+def _writes_of(version: Service | LaunchVersion) -> Iterator[DataUse]:
+    for launch in launches_of(version.launch, version.sidekicks):
+        if (build := version.builds.get(launch.image)) and not may_lose_data(launch):
+            yield from (
+                DataUse(name, build.digest or build.id) for name, writes in sources_of(launch).items() if writes
+            )
+
+
+def _writes_since(view: StackView, target: Release) -> dict[DataUse, str]:
+    """Return the uses of data that may have begun after `target`, each with the name of its service."""
+    numbers, found = {each.id: each.version for each in target.services}, dict[DataUse, str]()
+    for row in view.services.values():
+        if row.state == "inactive" and (row.since or 0) <= target.progressed_at:
+            continue
+        before = version_numbered(row, numbers[row.id]) if row.id in numbers else None
+        uses = {use for each in _versions_since(view, row, numbers.get(row.id)) for use in _writes_of(each)}
+        found |= dict.fromkeys(sorted(uses.difference(_writes_of(before) if before else ())), row.name)
+    # Hosts remember the volumes of removed services, but not their images.
+    later = {one.id for each in view.stack.releases if each.number > target.number for one in each.services}
+    removed = later - view.services.keys()
+    left = (name for host in view.state.hosts.values() for name, user in host.volumes if user in removed)
+    return found | {DataUse(name, ""): "a removed service" for name in left}
+
+
+def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, later: Mapping[DataUse, str]) -> str:
+    """Say why a service needs consent to return to `released`, given the `later` uses of data; else empty."""
+    if _has_used_data(view, row, released):
+        return "keeps its new image, which has started on its data"
+    # An image that is meant to run at present does not return to the data.
+    builds = (each.build for each in view.containers[row.id] if each.desired == "running")
+    staying = {each.digest or each.id for each in builds if each and STATE_TRAITS[row.state].runs}
+    returning = [use for use in _writes_of(version_numbered(row, released.version) or row) if use.image not in staying]
+    for use, name in () if is_completed_job(view, row) else later.items():
+        if any(use.image != own.image and overlap(use.source, own.source) for own in returning):
+            return f"does not go back, since {name} has started another image on its data"
+    return ""
 
 
 def _added_data(row: Service, released: ReleasedService) -> str | None:

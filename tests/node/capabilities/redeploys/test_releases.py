@@ -257,3 +257,69 @@ async def test_migration_is_awaited_and_the_old_one_does_not_run_again(autojump_
         shop.faults["new"] = {"status": "exited", "exit_code": 3}
         assert "failed with exit code 3" in (await outcome(shop)).message
         assert [row.seen.starts for row in shop.replica.state.containers.values() if row.build == build(5)] == [1]
+
+
+def create(shop: Shop, name: str, number: int, **fields: Any) -> c.ActivateService:
+    """Add a stopped service, as `up` does before its release, and return the command that starts it."""
+    shop.tags[name], wanted = number, launch(image_uuid=f"docker:{name}", **fields)
+    made = c.CreateService(
+        uuid=f"{name}{shop.replica.now}", stack_id=1, name=name, launch=wanted, start_on_create=False
+    )
+    return c.ActivateService(id=shop.replica.apply(made).id)
+
+
+async def fail_to_rename(shop: Shop, number: int, old: str = DATA[0], new: str = DATA[0]) -> Release:
+    """Replace `db` by `pg`, which gets its domain and the build `number`, in a release that fails."""
+    await deploy(shop, upgrade(shop, "db", 100, data_volumes=(old,)))
+    domains, start = (Domain(name="db.internal", port=80),), create(shop, "pg", number, data_volumes=(new,))
+    shop.replica.apply(c.UpdateService(id=1, domains=domains))
+    handover = c.UpdateService(id=1, domains=()), c.UpdateService(id=start.id, domains=domains)
+    begin(shop, *handover, start, upgrade(shop, "app", BROKEN), retired=(1,))
+    await trio.sleep(5)
+    verdicts = (c.HealthVerdict(container_id=row.id, starts=1, is_healthy=True) for row in shop.running("pg"))
+    shop.replica.apply(c.ReportHealth(node=node_id(1), verdicts=tuple(verdicts)))
+    return await outcome(shop)
+
+
+@pytest.mark.parametrize("number", [101, BROKEN])
+@pytest.mark.parametrize("mounts", [DATA * 2, ("/srv/db/17:/data", "/srv/db:/data")])
+async def test_retired_service_stays_stopped_once_its_successor_has_run_a_new_image_on_its_data(
+    autojump_clock: MockClock, number: int, mounts: tuple[str, str]
+) -> None:
+    async with opened() as shop:
+        release = await fail_to_rename(shop, number, *mounts)
+        assert (shop.running("db"), shop.runs("app", 1)) == ([], True)
+        assert "db does not go back, since pg has started another image on its data" in release.message
+        assert shop.service("pg").domains
+        assert (await roll_back(shop)).body["fieldName"] == "downgrade"
+        await roll_back(shop, downgrade=True)
+        assert (shop.runs("db", 100), shop.running("pg")) == (True, [])
+        await deploy(shop, upgrade(shop, "app", BROKEN), retired=(1,))
+        assert shop.runs("db", 100), "what ran before the last good release does not count"
+
+
+async def test_rollback_asks_about_data_that_a_removed_successor_has_used(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await fail_to_rename(shop, 101)
+        shop.replica.apply(c.RemoveService(id=3))
+        await trio.sleep(10)
+        assert (await roll_back(shop)).body.get("fieldName") == "downgrade"
+
+
+@pytest.mark.parametrize(("number", "mount"), [(100, DATA[0]), (101, "rows:/data:ro"), (101, "other:/data")])
+async def test_retired_service_returns_as_the_only_writer_of_data_that_no_new_image_has_written(
+    autojump_clock: MockClock, number: int, mount: str
+) -> None:
+    async with opened() as shop:
+        await fail_to_rename(shop, number, new=mount)
+        assert (shop.runs("db", 100), bool(shop.running("pg"))) == (True, mount == "other:/data")
+        assert shop.service("db").domains
+
+
+async def test_settings_go_back_although_a_neighbour_has_a_new_image_on_the_volume(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        shop.faults["typo"] = {"health": "unhealthy"}
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA), create(shop, "pg", 5, data_volumes=DATA))
+        typo = upgrade(shop, "db", 100, data_volumes=DATA, user="typo")
+        await deploy(shop, typo, upgrade(shop, "pg", 6, data_volumes=DATA))
+        assert (shop.service("db").launch.user, shop.runs("pg", 6)) == (None, True)
