@@ -1645,6 +1645,13 @@ BUGS: tuple[Bug, ...] = (
         "{}",
         SERVICES,
     ),
+    Bug(
+        "renamed service starts while its predecessor still stops",
+        "node.plan.leader.services.dependencies",
+        " and write_same_data(service, other):",
+        " and False:",
+        SERVICES,
+    ),
 )
 
 

@@ -126,6 +126,7 @@ class ServicesStory:
         # Containers that move by themselves would break the promises of later acts.
         chosen = [self._lose_host] if self.kind == "balanced" else [*self.rng.choices(acts, k=ACTS), self._last_act]
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
+        chosen += [self._release_without_host] if self.kind == "global" else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -492,8 +493,7 @@ class ServicesStory:
             self._ask(c.FinishUpgrade(id=1))
         else:  # A second rollback leaves nothing of the first upgrade.
             image = before
-            for machine in self.world.machines:
-                machine.engine.lost_image = ""
+            self._repair_images()
             self._ask(c.RollBackUpgrade(id=1))
         await self._rest()
         self._require_image(image)
@@ -557,20 +557,37 @@ class ServicesStory:
         """A release gives a volume to a new service and fails.  The old one returns only if that never ran."""
         world, image = self.world, self.rng.choice([IMAGES[1], IMAGES[1], "web:missing"])
         self._begin(self.scale, self.scale + 3, may_storm=False)
-        for machine in world.machines:
-            machine.engine.lost_image = ""
+        self._repair_images()
         old = self._create_other(data_volumes=RENAMED_DATA)
         await self._release("succeeded", c.UpdateService(id=old, scale=1))
+        world.slow_to_stop = {row.uuid for row in world.rows() if row.service_id == old and self.rng.random() < 0.5}
         new = self._create_other(data_volumes=RENAMED_DATA, image_uuid=f"docker:{image}", starts=False)
         broken = self._create_other(image_uuid="docker:web:missing", starts=False)
         scales = (c.UpdateService(id=each, scale=1) for each in (new, broken))
         await self._release("failed", *scales, c.ActivateService(id=new), c.ActivateService(id=broken), retired=(old,))
         await self._wait(10)
-        self._require((new if image in IMAGES else old, 1) in self._serving(), "nothing serves the data")
+        self._require(bool({(old, 1), (new, 1)} & self._serving()), "nothing serves the data")
         for each in (old, new, broken):
             world.ask(c.RemoveService(id=each))
 
+    async def _release_without_host(self) -> None:
+        """The release of a global service succeeds on the hosts that are up, and the other one follows later."""
+        self._begin(0, 2 * self.scale, may_storm=False)
+        self.world.afflict(self._busy_machine(), "without power", 200)
+        await self._wait(self.rng.choice([0, 40]))
+        self._repair_images()
+        image = self.rng.choice([each for each in IMAGES if each != self.service.launch.image])
+        launch = replace(self.service.launch, image_uuid=f"docker:{image}")
+        await self._release("succeeded", c.UpgradeService(id=1, launch=launch))
+        self._require(any(each.trouble for each in self.world.machines), "the release has waited for a dead host")
+        await self._rest()
+        self._require_image(image)
+
     # What acts have in common.
+
+    def _repair_images(self) -> None:
+        for machine in self.world.machines:
+            machine.engine.lost_image = ""
 
     async def _release(self, outcome: str, *changes: c.ServiceCommand, retired: tuple[int, ...] = ()) -> None:
         """Deploy a release, and advance it as the leader does until it has ended."""
@@ -740,9 +757,9 @@ class ServicesStory:
 
     def _check_images_on_data(self) -> None:
         """No image returns unasked to a volume on which another has started since, whatever their services are."""
-        for _, one in self.world.held():
-            if one.started is not None and self._known[one.uuid].launch.data_volumes == RENAMED_DATA:
-                self._writers[one.started, one.uuid] = one.image_id
+        held = [one for _, one in self.world.held() if self._known[one.uuid].launch.data_volumes == RENAMED_DATA]
+        self._require(sum(one.status == "running" for one in held) <= 1, "a renamed service runs beside its successor")
+        self._writers |= {(one.started, one.uuid): one.image_id for one in held if one.started is not None}
         images = [image for image, _ in groupby(image for _, image in sorted(self._writers.items()))]
         self._require(len(images) == len(set(images)), "an earlier image runs on data that a later one has used")
 

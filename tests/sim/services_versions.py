@@ -4,7 +4,15 @@ from collections.abc import Iterable
 
 import msgspec
 
-from node.commands import AddContainer, RollBackFailedUpgrade, RollBackUpgrade, SingleCommand, UpgradeService
+from node.commands import (
+    AddContainer,
+    AdvanceRelease,
+    DeployRelease,
+    RollBackFailedUpgrade,
+    RollBackUpgrade,
+    SingleCommand,
+    UpgradeService,
+)
 from node.model import State
 from node.ports import EngineContainer
 
@@ -25,7 +33,10 @@ class Versions:
 
     def note(self, command: SingleCommand, state: State) -> None:
         """A command has led to this state."""
-        if isinstance(command, UpgradeService):
+        if isinstance(command, DeployRelease | AdvanceRelease):
+            for change in command.changes:
+                self.note(change, state)
+        elif isinstance(command, UpgradeService):
             launch = _launch_of(state, command.id)
             self._count += 1
             self._before[command.id] = {launch: self._upgrades.get(launch, 0)}

@@ -30,6 +30,7 @@ from node.plan.host.agent_steps import (
     AnyAction,
     Launch,
     Pull,
+    Stop,
     note_begun,
     note_done,
     note_failed,
@@ -55,6 +56,7 @@ PUSH_EVERY_MS = 7000
 """So often each tag gets a new build."""
 WARM_MS = 6000
 """A container with a health check answers only so long after its start."""
+SLOW_STOP_MS = 15_000
 AWAY = frozenset({"cut off", "without power"})
 """Troubles for which gossip holds a host dead."""
 TROUBLES = (*sorted(AWAY), "hanging", "pulling slowly", "short of its ports", "full", "blind")
@@ -150,6 +152,8 @@ class World:
         """Uuids and start times of containers that fail their health check."""
         self.cold: set[str] = set()
         """Uuids of containers that never answer their health check."""
+        self.slow_to_stop: set[str] = set()
+        """Uuids of containers that take SLOW_STOP_MS longer to stop."""
         self.trace = sha256()
         self._show = show
         self._planner = Planner()
@@ -279,6 +283,7 @@ class World:
         for action in plan.actions:
             is_slow = isinstance(action, Pull) and machine.trouble == "pulling slowly"
             ends_at = machine.trouble_until if is_slow else self.now + self.rng.choice([1, 1, 1, 3]) * TICK_MS
+            ends_at += SLOW_STOP_MS if isinstance(action, Stop) and action.key in self.slow_to_stop else 0
             machine.memory = note_begun(machine.memory, action)
             machine.busy.append((ends_at, action))
 

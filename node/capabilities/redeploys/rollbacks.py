@@ -29,10 +29,10 @@ from node.state.builds import is_current_version
 from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
-from node.state.resources.volumes import anonymous_data, may_lose_data, overlap, sources_of
+from node.state.resources.volumes import anonymous_data, folder_keys, may_lose_data, overlapping_keys, sources_of
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import abandoned_data
+from node.state.rules.kept_data import abandoned_data, write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
@@ -87,6 +87,10 @@ class DataUse(NamedTuple):
     image: str
 
 
+DataUsers = dict[str, dict[str, str]]
+"""The `folder_keys` of volumes and folders → an image that writes there → the name of its service."""
+
+
 def writes_data(view: StackView, service: Service) -> bool:
     """Return whether a service can write to something that outlives its containers, other than a socket."""
     launches = (each for each in launches_in(service) if not may_lose_data(each))
@@ -131,7 +135,7 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
     """
     plan, wanted = RollbackPlan(), {each.id: each for each in target.services}
     added, restored, restarted = list[Service](), list[ReleasedService](), list[Service]()
-    later_writes = {} if downgrades else _writes_since(view, target)
+    later_writes = _index_by_source({} if downgrades else _writes_since(view, target))
     for service_id in sorted(wanted.keys() | view.services.keys() if only is None else only):
         row, released = view.services.get(service_id), wanted.get(service_id)
         if row is None:
@@ -151,7 +155,7 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
                 plan.changes.append(c.ActivateService(id=row.id))
                 restarted.append(row)
     for row in added:
-        runs_on = only is not None and _may_be_importing_alone(view, row, restarted)
+        runs_on = only is not None and _is_needed_by_data(view, row, restarted, plan.kept)
         # These come first, since a domain must be free before it returns to its earlier service.
         plan.changes[:0] = _withdraw(row, restored, stops=not runs_on)
     return plan
@@ -166,11 +170,12 @@ def _withdraw(row: Service, restored: Sequence[ReleasedService], *, stops: bool)
         yield c.DeactivateService(id=row.id)
 
 
-def _may_be_importing_alone(view: StackView, row: Service, restarted: Sequence[Service]) -> bool:
-    """Whether a new service may be in its first import, on data to which none of the `restarted` services returns."""
-    taken = {use.source for each in restarted for use in _writes_of(each)}
-    is_shared = any(overlap(use.source, source) for use in _writes_of(row) for source in taken)
-    return _runs(view, row) and writes_data(view, row) and not is_shared
+def _is_needed_by_data(view: StackView, row: Service, restarted: Sequence[Service], kept: Collection[str]) -> bool:
+    """Whether a new service runs on after a failure: it has the data of a `kept` one, or may be in its first import."""
+    if any(write_same_data(row, each) for each in restarted):
+        return False
+    stopped = (each for each in view.services.values() if each.name in kept and not STATE_TRAITS[each.state].runs)
+    return any(write_same_data(row, each) for each in stopped) or (_runs(view, row) and writes_data(view, row))
 
 
 def _runs(view: StackView, row: Service) -> bool:
@@ -230,7 +235,15 @@ def _writes_since(view: StackView, target: Release) -> dict[DataUse, str]:
     return found | {DataUse(name, ""): "a removed service" for name in left}
 
 
-def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, later: Mapping[DataUse, str]) -> str:
+def _index_by_source(uses: Mapping[DataUse, str]) -> DataUsers:
+    index: DataUsers = {}
+    for use, name in uses.items():
+        for key in folder_keys(use.source, writes=True):
+            index.setdefault(key, {})[use.image] = name
+    return index
+
+
+def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, later: DataUsers) -> str:
     """Say why a service needs consent to return to `released`, given the `later` uses of data; else empty."""
     if _has_used_data(view, row, released):
         return "keeps its new image, which has started on its data"
@@ -238,8 +251,9 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
     builds = (each.build for each in view.containers[row.id] if each.desired == "running")
     staying = {each.digest or each.id for each in builds if each and STATE_TRAITS[row.state].runs}
     returning = [use for use in _writes_of(version_numbered(row, released.version) or row) if use.image not in staying]
-    for use, name in () if is_completed_job(view, row) else later.items():
-        if any(use.image != own.image and overlap(use.source, own.source) for own in returning):
+    for own in () if is_completed_job(view, row) else returning:
+        users = (each for key in overlapping_keys(own.source, writes=True) for each in later.get(key, {}).items())
+        if name := next((name for image, name in users if image != own.image), None):
             return f"does not go back, since {name} has started another image on its data"
     return ""
 

@@ -7,7 +7,15 @@ from collections.abc import Collection, Iterable, Sequence
 
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import MAX_NAME, START_FIRST_LABEL, may_lose_data, mounts_with_targets, sources_of
+from node.state.resources.volumes import (
+    MAX_NAME,
+    START_FIRST_LABEL,
+    folder_keys,
+    may_lose_data,
+    mounts_with_targets,
+    overlapping_keys,
+    sources_of,
+)
 from node.state.units import launches_of
 
 MAX_NAMED = 5
@@ -55,6 +63,12 @@ def check_successor(old: Service, new: Service) -> None:
             f" stops it first, or give {new.name} the label {START_FIRST_LABEL}=always"
         )
         raise RefusedError("InvalidOption", message, "toServiceId")
+
+
+def write_same_data(one: Service, other: Service) -> bool:
+    """Return whether two services write to the same volume, or to folders that overlap."""
+    theirs = {key for name in _written_by(other) for key in folder_keys(name, writes=True)}
+    return any(key in theirs for name in _written_by(one) for key in overlapping_keys(name, writes=True))
 
 
 def _written_by(service: Service) -> set[str]:

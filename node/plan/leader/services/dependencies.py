@@ -1,4 +1,4 @@
-"""Implements `depends_on`: decides whether a service must wait for other services of its stack.
+"""Decides whether a service must wait for other services of its stack: for `depends_on`, or for their data.
 
 Dependencies are checked only before the service's first container starts, and before the first container of an upgrade.
 An upgrade waits only for run-once jobs and for services that are starting or upgrading, so that it can repair a service
@@ -14,6 +14,7 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.services.steps import set_status, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
+from node.state.rules.kept_data import write_same_data
 from node.state.service_kinds import runs_containers
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.health import container_health
@@ -66,6 +67,22 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
     if runs and upgrade is not None and (can_be_withdrawn(service, upgrade) or upgrade.roll_back_after_ms):
         _give_up(plan, service, rows, wait)
     return True
+
+
+def wait_for_previous_writer(plan: PlanBuilder, service: Service) -> Steps[bool]:
+    """Return whether a service that a release starts must wait for one that it stops, as both write to the same data.
+
+    That is so when a service is renamed, and when that is rolled back.
+    """
+    watched = [each for release in plan.state.stacks[service.stack_id].releases[-1:] for each in release.watched]
+    if service.state != "activating" or service.id not in watched:
+        return False
+    for other in filter(None, map(plan.state.services.get, watched)):
+        yield
+        if other.state in ("deactivating", "removing") and write_same_data(service, other):
+            set_status(plan, service, service.state, f"waits for {other.name} to stop, which writes to the same data")
+            return True
+    return False
 
 
 def _find_unmet(

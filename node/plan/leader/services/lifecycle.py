@@ -19,7 +19,7 @@ from node.commands import (
 from node.model import Container, Service
 from node.plan.leader.builder import Failure, PlanBuilder, Steps
 from node.plan.leader.placement.scheduler import Unschedulable
-from node.plan.leader.services.dependencies import wait_for_dependencies
+from node.plan.leader.services.dependencies import wait_for_dependencies, wait_for_previous_writer
 from node.plan.leader.services.failing import move_failing
 from node.plan.leader.services.global_services import depends_on_neighbours, keep_on_each_host
 from node.plan.leader.services.handover import end_waits
@@ -79,6 +79,8 @@ def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     if service.launch.is_system and service.state != "removing":
         plan_system_service(plan, service, rows)
         return "change"
+    if (yield from wait_for_previous_writer(plan, service)):
+        return "stack"
     if (yield from wait_for_dependencies(plan, service, rows)):
         return "stack"
     return (yield from _plan_units(plan, service, rows))

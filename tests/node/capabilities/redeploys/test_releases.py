@@ -290,7 +290,7 @@ async def test_retired_service_stays_stopped_once_its_successor_has_run_a_new_im
         release = await fail_to_rename(shop, number, *mounts)
         assert (shop.running("db"), shop.runs("app", 1)) == ([], True)
         assert "db does not go back, since pg has started another image on its data" in release.message
-        assert shop.service("pg").domains
+        assert (bool(shop.service("pg").domains), shop.service("pg").state != "inactive") == (True, True)
         assert (await roll_back(shop)).body["fieldName"] == "downgrade"
         await roll_back(shop, downgrade=True)
         assert (shop.runs("db", 100), shop.running("pg")) == (True, [])
