@@ -45,7 +45,8 @@ class ReleasedService(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 ReleaseState = Literal["deploying", "succeeded", "rolling-back", "failed", "superseded"]
 """A release is `deploying` until all that it has changed serves. If that fails, it is `rolling-back` and then `failed`.
 
-It is `superseded` if another release begins meanwhile, or if somebody upgrades or stops one of its services.
+It is `superseded` if another release begins meanwhile, or if somebody upgrades or stops one of its services. So is one
+that had succeeded, if none of its services is left when a later release begins.
 """
 
 

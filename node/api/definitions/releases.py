@@ -144,7 +144,8 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
     named = (each for each in stack.good_releases if each.number == number)
     if (target := rollback_target(view) if number is None else next(named, None)) is None:
         which = "earlier release" if number is None else f"release {number}"
-        detail = f"stack {stack.name} has no {which} that has succeeded: see `node stack releases {stack.name}`"
+        why = "".join(f" ({each.message or each.state})" for each in stack.releases if each.number == number)
+        detail = f"stack {stack.name} has no {which} to go back to{why}: see `node stack releases {stack.name}`"
         raise ApiError("Conflict", detail, field="number")
     plan = plan_rollback(view, target, None, downgrades=bool(data.get("downgrade")))
     if plan.obstacles:

@@ -139,7 +139,7 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
     for service_id in sorted(wanted.keys() | view.services.keys() if only is None else only):
         row, released = view.services.get(service_id), wanted.get(service_id)
         if row is None:
-            plan.obstacles += [f"{released.name} has been removed"] if released else []
+            plan.obstacles += [_describe_removal(view, released.name)] if released else []
         elif released is None:
             added.append(row)
         elif not downgrades and (why := _why_data_forbids(view, row, released, later_writes)):
@@ -159,6 +159,11 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
         # These come first, since a domain must be free before it returns to its earlier service.
         plan.changes[:0] = _withdraw(row, restored, stops=not runs_on)
     return plan
+
+
+def _describe_removal(view: StackView, name: str) -> str:
+    is_back = any(row.name == name for row in view.services.values())
+    return f"{name} has been removed" + (" and created again, without its earlier versions" if is_back else "")
 
 
 def _withdraw(row: Service, restored: Sequence[ReleasedService], *, stops: bool) -> Iterator[c.ServiceCommand]:

@@ -115,6 +115,7 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
         raise RefusedError("Conflict", f"stack {stack.name} has a newer release: see `node stack releases`")
     _check_size(txn, stack, command)
     before, earlier = services_of(txn, stack), stack.open_release
+    stack = replace(stack, releases=tuple(_superseded_if_removed(each, before) for each in stack.releases))
     restored = next((each for each in stack.good_releases if each.number == command.restores), None)
     txn.put(_with_baseline(txn, stack) if earlier is None else _with_superseded(stack, txn.at))
     if command.upgrade is not None:
@@ -202,6 +203,13 @@ def _last_served(txn: Txn, stack: Stack, present: ReleasedService) -> ReleasedSe
     """Return `present`, or the service's entry in the last good release if the present version does not serve."""
     good = (one for each in stack.good_releases[:1] for one in each.services if one.id == present.id)
     return present if has_served(txn, txn.table(Service)[present.id]) else next(good, present)
+
+
+def _superseded_if_removed(release: Release, services: Mapping[int, Service]) -> Release:
+    """Take a good release out of the ways back if all its services are gone, as after `compose down`."""
+    if release.state != "succeeded" or not release.services or any(each.id in services for each in release.services):
+        return release
+    return replace(release, state="superseded", message="it had succeeded, but its services were removed since")
 
 
 def _with_superseded(stack: Stack, at: int) -> Stack:

@@ -323,3 +323,22 @@ async def test_settings_go_back_although_a_neighbour_has_a_new_image_on_the_volu
         typo = upgrade(shop, "db", 100, data_volumes=DATA, user="typo")
         await deploy(shop, typo, upgrade(shop, "pg", 6, data_volumes=DATA))
         assert (shop.service("db").launch.user, shop.runs("pg", 6)) == (None, True)
+
+
+async def test_releases_of_removed_services_are_no_way_back(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "app", 2))
+        for service_id in (1, 2):
+            shop.replica.apply(c.RemoveService(id=service_id))
+        await trio.sleep(10)
+        release = await deploy(shop, create(shop, "db", 100), create(shop, "app", BROKEN))
+        assert ("rolled back" in release.message, shop.runs("db", 100)) == (False, True)
+        assert "no earlier release to go back to" in str((await roll_back(shop)).body)
+        assert "its services were removed" in str((await roll_back(shop, number=2)).body)
+
+
+async def test_rollback_says_that_a_service_is_not_the_one_that_had_its_name(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, retired=(2,))
+        await deploy(shop, create(shop, "app", 2))
+        assert "app has been removed and created again" in str((await roll_back(shop, number=1)).body)
