@@ -45,6 +45,8 @@ class Redeployer:
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]] | None = None
     """Opens a stream to the host with the given id.  Without it, failed releases have no log."""
     wakeup: Wakeup = field(default_factory=Wakeup)
+    _views: dict[int, StackView] = field(default_factory=dict)
+    """The latest view of each busy stack, by id.  Building one scans all containers, so it is kept with its state."""
 
     @property
     def part(self) -> Part:
@@ -56,6 +58,7 @@ class Redeployer:
         task_status.started()
         while True:
             busy = [row.id for row in self.replica.state.stacks.values() if _is_busy(row)]
+            self._views = {each: self._views[each] for each in busy if each in self._views}
             for stack_id in busy if self.leads() and not self.replica.state.cluster.is_paused else ():
                 with suppress(RefusedError, Unavailable):
                     await self._advance_release(stack_id)
@@ -68,7 +71,9 @@ class Redeployer:
         stack = state.stacks.get(stack_id)
         if stack is None or (release := stack.open_release) is None:
             return None
-        step = plan_release(StackView(state, stack), release, self.now_ms())
+        if stack_id not in self._views or self._views[stack_id].state is not state:
+            self._views[stack_id] = StackView(state, stack)
+        step = plan_release(self._views[stack_id], release, self.now_ms())
         return step and (release, step)
 
     def _is_still_planned(self, command: AdvanceRelease) -> bool:

@@ -10,9 +10,11 @@ from trio.testing import MockClock
 
 from node import commands as c
 from node.capabilities.monitoring.plan.problems.services import problems_of_releases
+from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.redeploys.releases import DEADLINE_MS
-from node.model import Confinement, Domain, RefusedError, Release
+from node.model import Confinement, Container, Domain, RefusedError, Release
 from node.state.tables.releases import MAX_RELEASES
+from tests.fakes.replica import FakeReplica
 from tests.fakes.states import launch, node_id
 from tests.node.api.client import Answer
 from tests.node.capabilities.redeploys.test_redeployer import BROKEN, SCOPE, Shop, build, opened
@@ -342,3 +344,21 @@ async def test_rollback_says_that_a_service_is_not_the_one_that_had_its_name(aut
         await deploy(shop, retired=(2,))
         await deploy(shop, create(shop, "app", 2))
         assert "app has been removed and created again" in str((await roll_back(shop, number=1)).body)
+
+
+class CountedTable(dict[int, Container]):
+    """A table of containers that counts how often it is scanned."""
+
+    scans = 0
+
+    def values(self) -> Any:
+        self.scans += 1
+        return super().values()
+
+
+async def test_waiting_release_scans_the_containers_once_for_each_state(autojump_clock: MockClock) -> None:
+    begin(shop := Shop(), upgrade(shop, "app", 2))
+    replica = FakeReplica(replace(shop.replica.state, containers=(table := CountedTable())))
+    with trio.move_on_after(10):
+        await Redeployer(replica, lambda: True, shop.replica.now_ms, Random(1)).run()
+    assert table.scans == 1
