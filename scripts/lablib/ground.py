@@ -40,6 +40,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "chromium-headless-shell": "chromium-headless-shell",
     "ufw": "ufw",
     "haproxy": "haproxy",
+    "curl": "curl",
     "pebble": "pebble",
     "prometheus": "prometheus",
     "restic": "restic",

@@ -1,7 +1,7 @@
 """Programs of other Debian suites than the machine's, such as unstable's Docker, unpacked into the lab's cache.
 
 Nothing is installed: apt runs with lists of its own, against the machine's mirror, and checks Debian's signatures.
-Dependencies are not fetched, so this suits programs that need little more than the C library.
+Dependencies are not fetched, so a program that needs more than the machine's libraries must name them.
 """
 
 import fcntl
@@ -35,6 +35,24 @@ def fetch_programs(suite: str, packages: Sequence[str], say: Callable[[str], Non
     return folder
 
 
+def fetch_with_libraries(suite: str, program: str, packages: Sequence[str]) -> Path:
+    """Return a script that runs `program`, a path in these packages, with their libraries and the suite's C library."""
+    folder = cache_folder() / "suites" / f"{suite}+{Path(program).name}+libraries"
+    folder.mkdir(parents=True, exist_ok=True)
+    script = folder / "run"
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not script.exists():
+            with tempfile.TemporaryDirectory(dir=folder) as work:
+                _download(suite, ("libc6", *packages), Path(work))
+                _extract(Path(work), folder)
+            loader = next(folder.glob("usr/lib/*/ld-linux*"))
+            command = f'{loader} --argv0 "$0" --library-path {loader.parent} {folder / program}'
+            script.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+            script.chmod(0o755)
+    return script
+
+
 def _download(suite: str, packages: Sequence[str], work: Path) -> None:
     (work / "lists" / "partial").mkdir(parents=True)
     (work / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {_find_mirror()} {suite} main\n")
@@ -64,11 +82,15 @@ def _find_mirror() -> str:
     return mirrors[0]
 
 
+def _extract(work: Path, tree: Path) -> None:
+    for package in work.glob("*.deb"):
+        subprocess.run(["dpkg-deb", "--extract", str(package), str(tree)], check=True)
+
+
 def _unpack(work: Path) -> Path:
     tree, programs = work / "tree", work / "programs"
     programs.mkdir()
-    for package in work.glob("*.deb"):
-        subprocess.run(["dpkg-deb", "--extract", str(package), str(tree)], check=True)
+    _extract(work, tree)
     for folder in _PROGRAM_FOLDERS:
         for program in (tree / folder).glob("*"):
             if not program.is_symlink():

@@ -71,6 +71,18 @@ _EDGE = """\
     http-request del-header '^(x.forwarded.|x.real.ip$|forwarded$)' -m reg
     http-request set-header X-Forwarded-For %[src]"""
 """Strips forwarding headers sent by clients: applications trust them, and some read `_` as `-`."""
+_DELIVER_ONCE = """\
+.if version_atleast(3.2)
+    acl may_repeat method GET HEAD OPTIONS
+    acl may_repeat req.hdr(upgrade) -m found
+    http-request set-bc-tos 0 unless may_repeat
+    http-request set-header Connection close unless may_repeat
+.endif"""
+"""Gives each request with side effects a new connection to its target, so that a missing response becomes a 502.
+
+If a reused connection closes, HAProxy tells the client to send the request again. Setting the type of service, even to
+its default, selects a separate pool of connections, and `close` keeps that pool empty. HAProxy 2.6 has no such remedy.
+"""
 _CHALLENGE = (
     '    http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{}"'
     " if METH_GET {{ path_reg '^/\\.well-known/acme-challenge/[A-Za-z0-9_-]+$' }}"
@@ -147,6 +159,7 @@ def _frontend(
         yield _EDGE if layout.is_built_in else "    option forwardfor"
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
         yield f"    http-request set-header X-Forwarded-Port {listener.port}"
+        yield _DELIVER_ONCE
     yield from _routing(listener.routes, maps)
 
 

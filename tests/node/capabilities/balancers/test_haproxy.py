@@ -30,6 +30,7 @@ from node.model.sealing import seal_secret
 from node.model.secret_purposes import domain_purpose
 from node.ports import EngineError
 from protocol.ids import NodeId
+from scripts.lablib.suites import fetch_with_libraries
 from tests.fakes.balancers import EMPTY, KEY as KEY_ROW, SEAL_PRIVATE, balancing, certified, changed, planned, serving
 from tests.fakes.states import node_id
 from tests.node.capabilities.balancers.test_plan import HOSTILE, hostile_state
@@ -45,7 +46,8 @@ A, B, C = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 class Rig:
     """A balancer whose ports 80 and 443 are free ones, and web servers that say who they are and what they got."""
 
-    def __init__(self, root: Path, nursery: trio.Nursery) -> None:
+    def __init__(self, root: Path, nursery: trio.Nursery, program: str) -> None:
+        self.program = program
         self.folder, self.nursery = BalancerFolder.of(root / "balancers", "one"), nursery
         self.haproxy = self.new_daemon()
         held = [socket.create_server(("", 0)) for _ in range(4)]
@@ -55,7 +57,7 @@ class Rig:
         self.target_port = self.ports[0]
         self.waiting: list[str] = []
         self.release = trio.Event()
-        self.checks = 0
+        self.checks = self.crashes = 0
         self.process: trio.Process | None = None
 
     def new_daemon(self) -> Haproxy:
@@ -72,7 +74,15 @@ class Rig:
     async def start(self, state: State) -> None:
         await self.stop()
         await self.haproxy.prepare(*self.plan(state))
-        argv = [PROGRAM, "-W", "-db", "-S", f"{self.folder.run}/master.sock", "-f", f"{self.folder.config}/haproxy.cfg"]
+        argv = [
+            self.program,
+            "-W",
+            "-db",
+            "-S",
+            f"{self.folder.run}/master.sock",
+            "-f",
+            f"{self.folder.config}/haproxy.cfg",
+        ]
         self.process = await trio.lowlevel.open_process(argv)
         while not await self.haproxy.stats():
             assert self.process.returncode is None
@@ -96,7 +106,7 @@ class Rig:
 
     async def _check(self) -> str | None:
         self.checks += 1
-        argv = [PROGRAM, "-c", "-f", str(self.folder.config / CANDIDATE)]
+        argv = [self.program, "-c", "-f", str(self.folder.config / CANDIDATE)]
         done = await trio.run_process(argv, check=False, capture_stdout=True, stderr=subprocess.STDOUT)
         return done.stdout.decode() if done.returncode else None
 
@@ -109,6 +119,9 @@ class Rig:
                 if b"upgrade: websocket" in head:
                     await stream.send_all(b"HTTP/1.1 101 Yes\r\n%bsec-websocket-accept: %b\r\n\r\n" % (UPGRADE, ACCEPT))
                     await stream.send_all(await stream.receive_some())
+                    return
+                if b" /crash" in head:
+                    self.crashes += 1
                     return
                 if b" /slow" in head and address == A:
                     self.waiting.append(address)
@@ -145,10 +158,10 @@ class Rig:
 
 
 @asynccontextmanager
-async def rigged() -> AsyncIterator[Rig]:
+async def rigged(program: str = PROGRAM) -> AsyncIterator[Rig]:
     with tempfile.TemporaryDirectory(dir="/dev/shm") as root, trio.fail_after(90):
         async with trio.open_nursery() as nursery:
-            rig = Rig(Path(root), nursery)
+            rig = Rig(Path(root), nursery, program)
             for address in (A, B, C):
                 await nursery.start(partial(trio.serve_tcp, partial(rig.serve, address), rig.target_port, host=address))
             try:
@@ -334,6 +347,36 @@ async def test_request_that_waits_for_a_lost_host_is_not_left_hanging() -> None:
         rig.nursery.start_soon(lose)
         assert await rig.who("/slow") in ("502", "503", "")
         assert await rig.all_who() == {B}
+
+
+@pytest.fixture(scope="module")
+def current_haproxy() -> str:
+    """HAProxy 3.2 or later, as in the default image; the machine's may be older."""
+    libraries = ("libssl3t64", "libcrypt1", "liblua5.4-0", "libpcre2-8-0", "libjemalloc2", "libzstd1")
+    return str(fetch_with_libraries("sid", "usr/sbin/haproxy", ("haproxy", *libraries)))
+
+
+async def post_on_used_connection(rig: Rig, protocol: str, path: str) -> list[str]:
+    """Send a GET, a POST and a POST to `path` with curl, which retries as browsers do.
+
+    Returns `STATUS/NUMBER OF NEW CONNECTIONS` for each.
+    """
+    options = ["-sk", protocol, "-w", "%{http_code}/%{num_connects} ", "-o", os.devnull, "--noproxy", "*"]
+    options += ["--connect-to", f"::127.0.0.1:{rig.ports[443]}"]
+    posts = [word for each in ("/", path) for word in ("--next", *options, "-d", "", f"https://a.test{each}")]
+    done = await trio.run_process(["curl", *options, "https://a.test", *posts], capture_stdout=True, check=False)
+    return done.stdout.decode().split()
+
+
+@pytest.mark.tier(4)
+@pytest.mark.parametrize("protocol", ["--http2", "--http1.1"])
+async def test_post_is_delivered_once_when_its_target_ends_without_a_response(
+    protocol: str, current_haproxy: str
+) -> None:
+    async with rigged(current_haproxy) as rig:
+        await rig.start(with_domains(rig, "a.test"))
+        assert await post_on_used_connection(rig, protocol, "/crash") == ["200/1", "200/0", "502/0"]
+        assert rig.crashes == 1
 
 
 async def test_no_request_fails_while_targets_and_rules_change() -> None:
