@@ -151,3 +151,10 @@ def test_exec_reaches_a_sidecar_and_down_deletes_its_anonymous_volume(
         *said, volume = each.lab.exec(JUDGE_HOST, ["sh", "-ec", script], input=text, timeout=200).stdout.split()
         assert said == ["typed", "7"]
         assert not [host for host in each.hosts if volume[-64:] in each.docker(host, "volume", "ls")]
+
+
+def test_up_does_not_wait_for_a_job_that_nothing_depends_on(runners: tuple[ComposeRunner, ComposeRunner]) -> None:
+    text = ANCHORS + "services: {job: {<<: *idle, restart: 'no', command: [sh, -c, 'sleep 100; exit 3']}}"
+    for each in runners:
+        script = f"mkdir -p /srv/late; cd /srv/late; cat >compose.yaml; {each.program} up --wait; {each.program} down"
+        each.lab.exec(JUDGE_HOST, ["sh", "-ec", script], input=text, timeout=90)

@@ -159,6 +159,7 @@ class Deployment:
         stack.refresh(with_containers=True)
         for each in plan:
             self._warn_of_reruns(each)
+            self._warn_of_unfinished_job(each)
         self.report.info(describe_release(row, release) if release else f"stack {stack.name} is up to date")
 
     def _release_body(self, plan: Sequence[PlanEntry], chosen: Collection[str] | None) -> Json:
@@ -223,6 +224,18 @@ class Deployment:
             self.report.warn(
                 f'{planned.name} has ended with 0 and is started again: say `restart: "no"` if it is a job, '
                 "or `restart: always` if that is meant"
+            )
+
+    def _warn_of_unfinished_job(self, planned: PlanEntry) -> None:
+        """Warn if a release has started what may be a job, and has not waited for its end: it may be a server too."""
+        config = planned.wanted.config if planned.wanted and "start" in planned.steps else None
+        if config is None or not runs_once(config.launch) or config.domains or config.launch.ports:
+            return
+        rows = (self.stack.find(planned.name) or {}).get("instances") or ()
+        if any(row["state"] == "running" and not row.get("healthState") and not is_sidekick(row) for row in rows):
+            self.report.warn(
+                f"{planned.name} still runs: if it is a job, only `node problems` will show a failure, since no "
+                "service depends on it with `condition: service_completed_successfully`"
             )
 
     def _create(self, plan: Sequence[PlanEntry], say: Callable[[str], None]) -> None:

@@ -78,3 +78,12 @@ def test_service_rollback_skips_a_rejected_version_and_asks_about_data(
     assert "on the data of web" in typed("service", "rollback", "shop/web").err
     lines(typed("service", "rollback", "shop/web", "--yes"))
     assert services(served)["web"].launch.image == "a"
+
+
+def test_up_says_once_that_it_has_not_waited_for_a_new_job(compose: Compose) -> None:
+    write(
+        "services: {job: {image: a, restart: 'no'}, web: {image: a, restart: 'no', ports: ['81:80']}, db: {image: a}}"
+    )
+    said = compose("up -d").err
+    assert ("job still runs" in said, said.count("still runs")) == (True, 1)
+    assert "still runs" not in compose("up -d").err

@@ -9,10 +9,12 @@ from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node import commands as c
-from node.capabilities.monitoring.plan.problems.services import problems_of_releases
+from node.capabilities.monitoring.plan.problems.problem import LocalView
+from node.capabilities.monitoring.plan.problems.services import problems_of_releases, problems_of_services, take_census
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.redeploys.releases import DEADLINE_MS
 from node.model import Confinement, Container, Domain, RefusedError, Release
+from node.runtime.slices import in_slices
 from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import launch, node_id
@@ -362,3 +364,13 @@ async def test_waiting_release_scans_the_containers_once_for_each_state(autojump
     with trio.move_on_after(10):
         await Redeployer(replica, lambda: True, shop.replica.now_ms, Random(1)).run()
     assert table.scans == 1
+
+
+async def test_new_job_that_fails_after_its_release_is_a_problem(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        assert (await deploy(shop, create(shop, "seed", 5, labels=ONCE))).state == "succeeded"
+        shop.faults["seed"] = {"status": "exited", "exit_code": 3}
+        await trio.sleep(5)
+        state, view, now = shop.replica.state, LocalView(node=node_id(1)), shop.replica.now
+        found = problems_of_services(state, view, await in_slices(take_census(state, view, now)), {}, now)
+        assert [each.kind for each in found if each] == ["job-failed"]
