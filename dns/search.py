@@ -54,6 +54,10 @@ def expand_name(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Iterator[st
         yield f"{name}.{suffix}"
     if zone.domain not in suffixes:
         yield f"{name}.{zone.domain}"
+    # Within its own stack, the container `shop_web_1` also has Docker Compose's name `shop-web-1`.
+    head, _, number = name.replace("_", "-").rpartition("-")
+    if suffixes and number.isdecimal() and head.startswith(f"{(stack := suffixes[0].partition('.')[0])}-"):
+        yield f"{stack}_{head.removeprefix(f'{stack}-')}_{number}.{zone.domain}"
 
 
 def is_internal_name(zone: Zone, name: str) -> bool:

@@ -24,6 +24,12 @@ def test_service_is_found_by_each_of_its_forms(name: str) -> None:
     assert find_name(make_shop(), name, SHOP) is not None
 
 
+def test_container_has_docker_composes_name_within_its_stack() -> None:
+    assert find_name(make_shop(), "shop-web-1", SHOP) == "shop_web_1.rancher.internal"
+    assert find_name(make_shop(), "shop-web-1", ("other.rancher.internal",)) is None
+    assert "a-b_my-db_2.rancher.internal" in expand_name(make_shop(), "a-b-my_db-2", ("a-b.rancher.internal",))
+
+
 def test_service_of_another_stack_needs_its_stack_name() -> None:
     assert find_name(make_shop(), "web", ("other.rancher.internal",)) is None
     assert find_name(make_shop(), "web.shop", ("other.rancher.internal",)) == "web.shop.rancher.internal"

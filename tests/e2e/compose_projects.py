@@ -189,7 +189,11 @@ EXAMPLES = {
         differs="a relative path over 500 KiB",
     ),
     "numbers": Example("app: {<<: *idle, environment: {VERSION: 1.10}}", differs="`1.10` in `environment`"),
-    "numbered": Example("app: *idle", "embedded numbered-app-1", "resolves", differs="the name of one container"),
+    "numbered": Example(
+        "{app: *idle, my_db: {<<: *web, environment: {ME: db}}}",
+        "embedded numbered-app-1; get numbered-my_db-1",
+        "resolves\ndb",
+    ),
     "addresses": Example(
         """
         app: *idle
