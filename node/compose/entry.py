@@ -352,6 +352,8 @@ def _read_environment(entry: ServiceEntry) -> None:
         if each.content is not None:
             with each.optional():
                 found[name] = values.scalar(each)
+            if values.is_reformatted_number(each):
+                each.warn(f"{name} stays as it is written, while Docker Compose rewrites such a number: quote it")
         elif name in each.source.variables:
             found[name] = each.holding(each.source.variables[name]).text()
             each.spend(len(found[name]) // CHARACTERS_PER_VALUE)

@@ -312,6 +312,8 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
         planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(declared, planned.wanted))))
     if options.is_release and planned.wanted is not None:
         planned.wanted = _with_release_strategy(planned.wanted, running)
+        notes = (planned.note, *_differences_from_compose(planned, planned.wanted.config, running))
+        planned.note = "; ".join(filter(None, notes))
     state = "new" if running is None else running.state
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
     if options.confirm_upgrade and is_upgraded:
@@ -319,6 +321,14 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     if options.command in ("up", "start") and (running is None or (options.start_stopped and state in STOPPED)):
         planned.steps["start"] = f"it is {state}"
     return planned
+
+
+def _differences_from_compose(planned: PlanEntry, new: ServiceConfig, running: RunningService | None) -> Iterator[str]:
+    """Yield a note for each difference in the table of docs/compose.md that these steps bring about."""
+    if new.has_vip and new.scale > 1 and (running is None or running.service.config.scale <= 1):
+        yield f"unlike in Docker Compose, its name has one address for all replicas: tasks.{new.name} lists them"
+    if planned.changes_networks and "upgrade" not in planned.steps:
+        yield "unlike in Docker Compose, it keeps its containers when its networks change"
 
 
 def _with_release_strategy(wanted: ComposeService, running: RunningService | None) -> ComposeService:

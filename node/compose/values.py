@@ -178,6 +178,12 @@ def scalar(value: Value) -> str:
     return value.text().lower() if is_boolean else value.text()
 
 
+def is_reformatted_number(value: Value) -> bool:
+    """Return whether Docker Compose reads a value as a number that it prints in another way, as `1.10` or `022`."""
+    text = value.content if value.is_plain and not (value.is_expanded or value.source.is_legacy) else None
+    return isinstance(text, str) and bool(re.fullmatch(r"-?(\d+\.\d*0|0\d+|0x[0-9a-fA-F]+)", text))
+
+
 def json_value(value: Value, depth: int = 0) -> Any:
     """Convert a value recursively to dicts, lists, strings, numbers, booleans and None.
 

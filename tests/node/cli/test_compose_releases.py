@@ -87,3 +87,13 @@ def test_up_says_once_that_it_has_not_waited_for_a_new_job(compose: Compose) -> 
     said = compose("up -d").err
     assert ("job still runs" in said, said.count("still runs")) == (True, 1)
     assert "still runs" not in compose("up -d").err
+
+
+def test_up_warns_of_the_differences_from_docker_compose_that_apply(compose: Compose) -> None:
+    for keys, expected in (
+        ("networks: [a], environment: {A: 1.10, B: '1.10', C: 1.1, D: 10, E: 0}", "A stays as it is written"),
+        ("networks: [a], scale: 2, environment: [A=1.10]", "tasks.web lists them"),
+        ("networks: [b], scale: 2, environment: [A=1.10]", "keeps its containers"),
+    ):
+        said = deploy(compose, f"image: a, {keys}", "networks: {a: {}, b: {}}")
+        assert [expected in line for line in said if "Docker Compose" in line] == [True]
