@@ -326,6 +326,10 @@ class ExecSpec(msgspec.Struct, frozen=True, kw_only=True):
     tty: bool = False
     stdin: bool = False
     output: bool = True
+    user: str = ""
+    """Empty for the container's own user; likewise `working_dir`."""
+    working_dir: str = ""
+    environment: dict[str, str] = {}
 
 
 CopyMode = Literal["stat", "read", "write"]

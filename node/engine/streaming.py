@@ -132,6 +132,9 @@ class DockerStreams:
             stdout=spec.output,
             stderr=spec.output,
             tty=spec.tty,
+            user=spec.user,
+            workdir=spec.working_dir or None,
+            environment=spec.environment,
         )
         return str(made["Id"])
 

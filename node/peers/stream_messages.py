@@ -53,6 +53,14 @@ class RunCommand(_Record, frozen=True, tag="exec"):
     """Whether to send the command's output back."""
 
 
+class RunCommandAs(RunCommand, frozen=True, tag="exec as"):
+    """Run a command with another user, working directory or further variables. Release 0.4 refuses this request."""
+
+    user: Annotated[str, Since(5)] = ""
+    working_dir: Annotated[str, Since(5)] = ""
+    environment: Annotated[dict[str, str], Since(5)] = {}
+
+
 class Attach(_Record, frozen=True, tag="attach"):
     """Attach to the main process of a container. The server sends an empty `ExecOutput` once it is attached."""
 
@@ -140,7 +148,9 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
 
 ImageRequest = AddImage | SendImage | SendMissingLayers | FetchImage | RemoveImage
 Reach = ReachDocker | ReachPort | ReachOrchestrator
-StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
+StreamRequest = (
+    ReadLog | RunCommand | RunCommandAs | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
+)
 
 
 class Lines(_Record, frozen=True, tag=1):

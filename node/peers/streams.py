@@ -14,6 +14,7 @@ from typing import Protocol
 
 import msgspec
 import trio
+from msgspec.structs import replace
 
 from node.model import Container, Host, host_of_node
 from node.peers.channel import Channel
@@ -44,6 +45,7 @@ from node.peers.stream_messages import (
     ReceiveVolumes,
     Resize,
     RunCommand,
+    RunCommandAs,
     SendImage,
     Stats,
     StreamRequest,
@@ -273,6 +275,8 @@ class Streams:
         if isinstance(request, CopyFiles):
             return self.engine.archive(external_id, request.path, request.mode)
         spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin, output=request.output)
+        if isinstance(request, RunCommandAs):
+            spec = replace(spec, user=request.user, working_dir=request.working_dir, environment=request.environment)
         return self.engine.exec(external_id, spec)
 
     async def _run_command(self, request: RunCommand | Attach | CopyFiles, stream: StreamEnd) -> Ended | None:

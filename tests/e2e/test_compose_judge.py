@@ -146,10 +146,11 @@ def test_exec_reaches_a_sidecar_and_down_deletes_its_anonymous_volume(
     for each in runners:
         script = f"""mkdir -p /srv/exec; cd /srv/exec; cat >compose.yaml; {each.program} {each.up}
             echo typed | {each.program} exec -T side sh -c 'cat >/data/file; cat /data/file; exit 7' || echo $?
+            {each.program} exec -u 12 -w /etc -e A=b side sh -c 'id -u; pwd; echo $A'
             {each.program} exec side grep -Eo 'volumes/[0-9a-f]{{64}}' /proc/self/mountinfo
             {each.program} {each.purge}"""
         *said, volume = each.lab.exec(JUDGE_HOST, ["sh", "-ec", script], input=text, timeout=200).stdout.split()
-        assert said == ["typed", "7"]
+        assert said == ["typed", "7", "12", "/etc", "b"]
         assert not [host for host in each.hosts if volume[-64:] in each.docker(host, "volume", "ls")]
 
 

@@ -25,6 +25,8 @@ EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The names of ticket claims; each grants one kind of connection."""
 REQUEST = "Request"
 """The key inside the EXEC claim that holds an attach, copy or port-forward request instead of a command."""
+OVERRIDES = "Overrides"
+"""The key inside the EXEC claim that holds the user, working directory and variables of a command, if it has any."""
 HOLDER = "holder"
 """The claim that says who got the ticket, and in which environment."""
 
@@ -35,7 +37,10 @@ CONTAINER_EXEC = Definition(
         "attachStdin": define("boolean", CREATE, default=True),
         "attachStdout": define("boolean", CREATE, default=True),
         "command": define("array[string]", CREATE | REQUIRED, is_private=True),
+        "environment": define("map[string]", CREATE | NULLABLE, is_private=True),
         "tty": define("boolean", CREATE, default=True),
+        "user": define("string", CREATE | NULLABLE, max_length=255),
+        "workingDir": define("string", CREATE | NULLABLE, max_length=4096),
     },
     acl={"admin": "c", "project": "c"},
 )
@@ -142,6 +147,11 @@ def _exec(call: Call, row: Container, data: Input) -> SocketAccess:
         "Cmd": data["command"],
         "Container": row.seen.external_id,
     }
+    given = {"user": data.get("user"), "working_dir": data.get("workingDir"), "environment": data.get("environment")}
+    if overrides := {name: value for name, value in given.items() if value}:
+        if call.state.feature_level < 5:
+            raise ApiError("Conflict", "a command can have a user, folder or variables after `node upgrade --finish`")
+        claim[OVERRIDES] = overrides
     return SocketAccess("exec/", {**claims_of(call, row), EXEC: claim})
 
 

@@ -24,6 +24,7 @@ from node.api.definitions.logs import LOGS, QUERY_CLAIM
 from node.api.definitions.streams import (
     DOCKER,
     EXEC,
+    OVERRIDES,
     REQUEST,
     STATS,
     find_stats_sources,
@@ -57,6 +58,7 @@ from node.peers.stream_messages import (
     ReadStats,
     Resize,
     RunCommand,
+    RunCommandAs,
     Stats,
     StreamRequest,
 )
@@ -189,6 +191,8 @@ class _StreamHandlers:
             stdin=wanted["AttachStdin"],
             output=wanted["AttachStdout"],
         )
+        if OVERRIDES in wanted:
+            request = RunCommandAs(**msgspec.structs.asdict(request), **wanted[OVERRIDES])
 
         async def pump(socket: Socket, stream: StreamEnd) -> Ended | None:
             if request.tty and not has_control:

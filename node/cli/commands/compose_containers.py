@@ -4,6 +4,7 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 import click
 
@@ -15,6 +16,7 @@ from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.loading import load_with_stack
 from node.cli.confirming import warn_of_anonymous_volumes
 from node.cli.errors import FAILED, CliError
+from node.cli.inputs import read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import NamedRow, candidates_of
 from node.cli.options import connection_options, progress_options
@@ -37,12 +39,17 @@ LISTING_CACHE_TTL = 1.0
 )
 @click.option("--index", type=click.IntRange(min=1), metavar="N", help="Container number; default: the lowest.")
 @click.option("--no-tty", "--no-TTY", "-T", is_flag=True, help="Do not allocate a terminal.")
+@click.option("--user", "-u", metavar="USER", help="Run the command as this user.")
+@click.option("--workdir", "-w", metavar="PATH", help="Working directory of the command.")
+@click.option("--env", "-e", "variables", multiple=True, metavar="NAME=VALUE", help="Environment variable.")
 @click.option("--interactive", "--tty", "-i", "-t", is_flag=True, hidden=True, expose_value=False)
 @click.argument("service")
 @click.argument("words", metavar="COMMAND...", nargs=-1, required=True, type=click.UNPROCESSED)
 @connection_options(env=False)
 @pass_session
-def exec_(session: ApiSession, service: str, words: tuple[str, ...], index: int | None, no_tty: bool) -> int:
+def exec_(
+    session: ApiSession, /, service: str, words: tuple[str, ...], index: int | None, no_tty: bool, **given: Any
+) -> int:
     """Run COMMAND in a running container of a service, and exit with its code."""
     words = command_arguments(service, words, "compose exec")
     project, stack, _ = load_with_stack(session, click.get_current_context().obj, [service])
@@ -61,7 +68,9 @@ def exec_(session: ApiSession, service: str, words: tuple[str, ...], index: int 
         raise CliError(f"service {service} has no running container{number}", try_="see `node compose ps`")
     first = min(running, key=lambda each: (len(each.names[0]), each.names[0]))
     has_tty = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
-    return run_in_container(session, first, words, interactive=True, has_tty=has_tty)
+    variables = read_pairs(given["variables"], "--env", session.variables)
+    fields = {"user": given["user"], "workingDir": given["workdir"], "environment": variables}
+    return run_in_container(session, first, words, interactive=True, has_tty=has_tty, **fields)
 
 
 @click.command("down", cls=CliCommand, examples=("node compose down", "node compose down -v --remove-orphans"))

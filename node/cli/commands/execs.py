@@ -56,15 +56,23 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
 
 
 def run_in_container(
-    session: ApiSession, found: NamedRow, words: tuple[str, ...], *, interactive: bool, has_tty: bool
+    session: ApiSession, found: NamedRow, words: tuple[str, ...], *, interactive: bool, has_tty: bool, **fields: object
 ) -> int:
-    """Run the command `words` in the container `found` with this process's standard streams; return its exit code."""
+    """Run the command `words` in the container `found` with this process's standard streams; return its exit code.
+
+    `fields` are further input of the action `execute`; empty ones are left out.
+    """
     from node.cli.sockets import SocketEnded, connect_with
 
     name = found.names[0]
     check_role(session, "container", found, "execute")
     require_action(found, "execute", f"nothing can run in {name}")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
+    if given := {key: value for key, value in fields.items() if value}:
+        # An earlier release would ignore them, and run the command as another user or in another folder.
+        if given.keys() - session.client.get(f"{session.scope}/schemas/containerexec")["resourceFields"].keys():
+            raise CliError("the cluster is too old for --user, --workdir and --env", try_="use `node compose run`")
+        body |= given
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:
         with exit_on_signals():

@@ -54,6 +54,7 @@ DIFFERENCES = (
     (r"serviceLink field name\.validChars", "`shop/stock` is a name too: containers look up `stock.shop`"),
     (r"(dnsService|environment|service) actions extra continueupgrade", "goes on with an upgrade that was cancelled"),
     (r"inServiceUpgradeStrategy field extra rollbackAfterMillis", "rolls back by itself"),
+    (r"containerExec field extra (environment|user|workingDir)", "as in `docker exec`"),
     (r"serviceUpgrade field extra finished", "tells the last upgrade from one in progress"),
     (r"inServiceUpgradeStrategy field extra monitorMillis", "notices new containers that crash after a while"),
     (r"inServiceUpgradeStrategy field extra new(After|Until)Index", "which containers an upgrade made"),

@@ -77,6 +77,7 @@ def test_down_waits_for_as_long_as_the_api_caches_volumes() -> None:
 @pytest.mark.usefixtures("answer")
 def test_exec_runs_in_a_service_of_the_files_and_returns_its_exit_code(shop: Compose, typed: Typed) -> None:
     assert shop("exec -it --index 1 my_db echo -n hi").out == "-n hi\n"
+    assert shop("exec -u nobody -w /etc -e A=b web echo hi").out == "hi\n"
     assert typed("compose", "exec", "-T", "web", "sh", "-c", "exit 7").code == 7
     assert "no running container with the number 2" in shop("exec --index 2 web echo").err
     assert "`node compose exec -T web sh`" in shop("exec web -T sh").err

@@ -635,7 +635,10 @@ export interface ContainerExec extends Resource {
   readonly attachStdin: boolean;
   readonly attachStdout: boolean;
   readonly command: readonly string[];
+  readonly environment: Readonly<Record<string, string>> | null;
   readonly tty: boolean;
+  readonly user: string | null;
+  readonly workingDir: string | null;
 }
 
 export interface ContainerForward extends Resource {
