@@ -40,6 +40,7 @@ FIELDS_WITHOUT_KEY = {
     "publish_all_ports": "publishAllPorts",
     "registry_credential_id": "registryCredentialId",
     "requested_host_id": "requestedHostId",
+    "valid_host_ids": "validHostIds",
 }
 """The launch config fields that compose files cannot express.
 

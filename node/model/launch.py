@@ -3,10 +3,11 @@
 A unit is a service's main container (the primary) together with its sidecars (sidekicks).
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.health import HealthCheck
 
 CAPABILITIES = (
@@ -125,6 +126,8 @@ class LaunchConfig(
     restart_policy: str | None = None
     """For stand-alone containers only: `no`, `always`, `on-failure[:n]`; the agent restarts containers of services."""
     requested_host_id: int | None = None
+    valid_host_ids: Annotated[tuple[int, ...], Since(5)] = ()
+    """The hosts among which the scheduler chooses; empty for all."""
     start_on_create: bool = True
     """If not, new containers stay stopped until they are started by hand."""
     health_check: HealthCheck | None = None

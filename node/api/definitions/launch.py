@@ -96,11 +96,7 @@ _RANCHER_FIELDS: dict[str, Field] = {
     "stdinOpen": define("boolean", CREATE, default=False),
     "tty": define("boolean", CREATE, default=False),
     "user": define("string", CREATE | NULLABLE, min_length=1, max_length=255),
-    "validHostIds": define(
-        "array[reference[host]]",
-        CREATE | NULLABLE,
-        later="name one host in requestedHostId, or several with the label io.rancher.scheduler.affinity:host_label",
-    ),
+    "validHostIds": define("array[reference[host]]", CREATE | NULLABLE, description="the only hosts that may run it"),
     "version": define("string", default="0", max_length=255),
     "volumeDriver": define("string", CREATE | NULLABLE, max_length=255),
     "workingDir": define("string", CREATE | NULLABLE, min_length=1, max_length=4096),
@@ -295,6 +291,7 @@ def launch_values(launch: LaunchConfig) -> Values:
     if launch.health_check is not None:
         values["healthCheck"] = health_values(launch.health_check)
     values["requestedHostId"] = format_id("host", launch.requested_host_id)
+    values["validHostIds"] = [format_id("host", each) for each in launch.valid_host_ids] or None
     values["registryCredentialId"] = format_id("registryCredential", launch.registry_credential_id)
     return {**_CONFIG_DEFAULTS, **values}
 

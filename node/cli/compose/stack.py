@@ -349,6 +349,8 @@ def _launch_body(launch: LaunchConfig) -> Json:
     body.pop("isBalancer", None)
     body["logConfig"] = {"driver": body.pop("logDriver", None), "config": body.pop("logOptions", {})}
     body["restartPolicy"] = launch.restart_policy and read_restart(launch.restart_policy)
+    if launch.valid_host_ids:
+        body["validHostIds"] = [f"1h{each}" for each in launch.valid_host_ids]
     return body | {name: f"{prefix}{body[name]}" for name, prefix in _REFERENCES.items() if name in body}
 
 
@@ -376,6 +378,7 @@ def _launch(body: Mapping[str, Any]) -> LaunchConfig:
     parts = (restart.get("name"), restart.get("maximumRetryCount"))
     fields["restartPolicy"] = ":".join(str(each) for each in parts if each is not None) or None
     fields |= {name: parse_id(fields[name]) for name in _REFERENCES if name in fields}
+    fields["validHostIds"] = [parse_id(each) for each in fields.get("validHostIds", ())]
     if "healthCheck" in fields:
         fields["healthCheck"] = strip_type_and_nulls(fields["healthCheck"])
     return msgspec.convert({"imageUuid": "", **fields}, LaunchConfig)

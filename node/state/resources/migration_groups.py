@@ -119,7 +119,7 @@ def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[st
     for launch in launches_of(service.launch, service.sidekicks):
         if is_global(launch.labels):
             yield "it has one container on each host, each with its own data"
-        if launch.requested_host_id is not None:
+        if launch.requested_host_id is not None or launch.valid_host_ids:
             yield "it was requested on its host; upgrade it without that"
         if pinned_host(launch.labels):
             yield "a rule names its host; upgrade it without that, as with `node compose up -d -u -c --anywhere`"

@@ -156,7 +156,7 @@ DIFFERENCES = (
     ),
     (r"serviceConsumeMap field extra selected", "clients that set links can leave those of a selector alone"),
     (r"serviceExposeMap field extra dnsPrefix", "tells sidekicks from primaries; Rancher hides it from these roles"),
-    (r"\w+ field extra validHostIds", "refused instead of ignored; Rancher hides it from these roles"),
+    (r"\w+ field extra validHostIds", "limits the choice of hosts; Rancher hides it from these roles"),
     (r"serviceExposeMap field extra hostname", "what an external service with a host name stands for"),
     (r"externalService field (healthCheck\.update|externalIpAddresses\.max\w+)", "no container has to be replaced"),
     (r"host field extra (agentIpAddress|nodeId|overlaySubnet)", "how other hosts reach this one"),

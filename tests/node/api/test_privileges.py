@@ -72,6 +72,7 @@ UNPRIVILEGED = {
     "image_uuid": "an image says nothing that a launch config could not",
     "registry_credential_id": "the state takes only logins of the environment",
     "secret_references": "values of secrets that it could mount, in texts that give no privileges",
+    "valid_host_ids": "it only narrows the choice among the hosts of the environment",
     "requested_host_id": "the state takes only hosts of the environment",
     **dict.fromkeys(("command", "entry_point", "environment", "user", "working_dir"), "about processes inside"),
     **dict.fromkeys(("tty", "stdin_open", "read_only", "cap_drop"), "about processes inside"),

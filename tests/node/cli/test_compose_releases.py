@@ -3,6 +3,9 @@
 import json
 import subprocess
 
+from msgspec.structs import replace
+
+from node.commands import UpgradeService
 from tests.fakes.sealed import give_key
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -97,3 +100,11 @@ def test_up_warns_of_the_differences_from_docker_compose_that_apply(compose: Com
     ):
         said = deploy(compose, f"image: a, {keys}", "networks: {a: {}, b: {}}")
         assert [expected in line for line in said if "Docker Compose" in line] == [True]
+
+
+def test_up_keeps_the_valid_hosts_that_another_client_has_set(compose: Compose, served: Served) -> None:
+    deploy(compose, "image: a")
+    row = services(served)["web"]
+    served.do(served.replica.apply, UpgradeService(id=row.id, launch=replace(row.launch, valid_host_ids=(1,))))
+    deploy(compose, "image: b")
+    assert services(served)["web"].launch.valid_host_ids == (1,)

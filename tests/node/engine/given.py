@@ -79,6 +79,7 @@ NOT_FOR_DOCKER = {
     "start_on_create": "the cluster decides who runs",
     "milli_cpu_reservation": "the scheduler heeds it, and it stands for cpu_shares if there are none",
     "requested_host_id": "the scheduler heeds it",
+    "valid_host_ids": "the scheduler heeds it",
     "secret_references": "the agent puts the values in first: tests/e2e/test_secrets.py",
     "secrets": "the agent writes their files first: tests/e2e/test_secrets.py",
     "registry_credential_id": "it is for the pull",

@@ -283,6 +283,7 @@ DECIDED = {
         "isSystem",
         "registryCredentialId",
         "requestedHostId",
+        "validHostIds",
         "startOnCreate",
         "logOptions",
         "healthCheck",

@@ -78,6 +78,17 @@ class RequestedHost(Filter):
 
 
 @dataclass(frozen=True)
+class ValidHosts(Filter):
+    """The host is among the container's `validHostIds`."""
+
+    remedy = "add a host to validHostIds"
+    host_ids: frozenset[int]
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return None if host.id in self.host_ids else "not in validHostIds"
+
+
+@dataclass(frozen=True)
 class OtherHost(Filter):
     """The host is not `host_id`, where the container's predecessor was unhealthy. Used only as a preference."""
 
@@ -212,7 +223,7 @@ class HasGpus(Filter):
         return f"without a GPU{of}" if self.count == 1 else f"without {self.count} GPUs{of}"
 
 
-def gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
+def _gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
     """Yield a filter for each GPU request.
 
     Drivers outside GPU_DRIVERS get none, as hosts do not report their devices.
@@ -349,6 +360,13 @@ class FreeAddress(Filter):
         return f"subnet of {shorten_name(host.name)}: {len(holders)} of {places} used, {stopped} by stopped containers"
 
 
+def host_filters(launches: Sequence[LaunchConfig]) -> list[Filter]:
+    """Return the filters for the hosts that a unit names, and for the GPUs that it needs."""
+    requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
+    valid = dict.fromkeys(frozenset(each.valid_host_ids) for each in launches if each.valid_host_ids)
+    return [*map(RequestedHost, requested), *map(ValidHosts, valid), *_gpu_filters(launches)]
+
+
 def filters_of(
     launches: Sequence[LaunchConfig], named_ports: Callable[[], HostPorts], *, has_pods: bool = False
 ) -> tuple[Filter, ...]:
@@ -361,8 +379,7 @@ def filters_of(
     filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), FreeDisk(), BelowContainerLimit()]
     if (amounts := reserved_by(launches)) != NOTHING:
         filters.append(EnoughResources(amounts))
-    requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
-    filters[:0] = [*map(RequestedHost, requested), *gpu_filters(launches)]
+    filters[:0] = host_filters(launches)
     filters += [HasAddress(bind) for bind in sorted({spec.bind for spec in specs} - ANY_ADDRESS)]
     if specs:
         must_choose = any(spec.public is None for spec in specs)

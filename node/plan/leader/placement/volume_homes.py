@@ -14,7 +14,7 @@ from itertools import chain, islice
 from typing import ClassVar
 
 from node.model import Host, LaunchConfig, Service, SlotVolume, State
-from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters, shorten_name
+from node.plan.leader.placement.filters import Filter, host_filters, shorten_name
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
@@ -163,8 +163,7 @@ class VolumeHomes:
             for launch in _launches(service):
                 hard, _ = affinity_rules(self._state, launch.labels, service.id)
                 found += [each for each in hard if isinstance(each, HostLabels)]
-                found += gpu_filters([launch])
-                found += [] if launch.requested_host_id is None else [RequestedHost(launch.requested_host_id)]
+                found += host_filters([launch])
         return tuple(dict.fromkeys(found))
 
     def stack_preference(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:

@@ -3,7 +3,7 @@
 from node.commands import SetContainerDesired
 from node.model import Container, Host, Service
 from node.plan.leader.builder import PlanBuilder
-from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters
+from node.plan.leader.placement.filters import Filter, host_filters
 from node.plan.leader.placement.rules import ContainerAffinity, HostLabels, affinity_rules
 from node.plan.leader.services.steps import removal
 from node.state.tables.drains import is_past_drain_deadline
@@ -61,8 +61,7 @@ def _rules_of(plan: PlanBuilder, service: Service) -> tuple[list[Filter], list[F
     """Return what a service and its sidekicks demand of a host, and of the containers there."""
     launches = launches_of(service.launch, service.sidekicks)
     hard = [rule for each in launches for rule in affinity_rules(plan.state, each.labels, service.id)[0]]
-    requested = [RequestedHost(each.requested_host_id) for each in launches if each.requested_host_id is not None]
-    host_rules = [*requested, *gpu_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
+    host_rules = [*host_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
     return host_rules, [rule for rule in hard if isinstance(rule, ContainerAffinity)]
 
 

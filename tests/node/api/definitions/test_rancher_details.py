@@ -7,9 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from tests.fakes.replica import FakeReplica
+from tests.fakes.states import grown, with_stack
 from tests.node.api.client import Client, make_service, make_stack
 from tests.node.api.resources.test_methods import add_container, admit, opened, report
 from tests.node.cli.served import SettlingReplica
+from tests.node.plan.leader.services.test_lifecycle import settled
 
 WEB = "/v1/services/1s1"
 LAUNCH = {"imageUuid": "docker:nginx:1.8-alpine"}
@@ -100,13 +102,16 @@ async def test_containers_show_their_sidekick_name_volume_providers_and_hostname
         assert (primary["hostname"], side["hostname"]) == (None, side["name"])
 
 
-async def test_valid_host_ids_are_refused_instead_of_ignored() -> None:
-    replica, client = opened()
-    launch = {**LAUNCH, "validHostIds": [f"1h{admit(replica)}"]}
-    service = {"name": "web", "environmentId": (await make_stack(client))["id"], "launchConfig": launch}
-    for path, body in (("containers", launch), ("services", service)):
-        answer = await client.post(f"/v1/projects/1a5/{path}", body)
-        assert (answer.status, "requestedHostId" in str(answer.body)) == (422, True)
+@pytest.mark.parametrize("labels", [{}, {"io.rancher.scheduler.global": "true"}])
+async def test_containers_run_only_on_their_valid_hosts(labels: dict[str, str]) -> None:
+    client = Client(replica := FakeReplica(with_stack(grown(4))), is_local=True)
+    launch = {**LAUNCH, "validHostIds": ["1h2", "1h4"]}
+    service = {"name": "web", "environmentId": "1e1", "scale": 4, "startOnCreate": True}
+    await client.make("/v1/projects/1a5/services", {**service, "launchConfig": {**launch, "labels": labels}})
+    assert (await client.make("/v1/projects/1a5/containers", launch))["validHostIds"] == ["1h2", "1h4"]
+    state = settled(replica.state)
+    assert ({row.host_id for row in state.containers.values()}, state.services[1].state) == ({2, 4}, "active")
+    assert (await client.post("/v1/projects/1a5/containers", {**LAUNCH, "validHostIds": ["1h9"]})).status == 422
 
 
 async def test_upgrade_stays_readable_after_it_is_finished() -> None:
