@@ -73,6 +73,14 @@ class ImageBackups:
         finally:
             self._delete_unused_blobs()
 
+    def share(self, image: LocalImage) -> bool:
+        """Back an image up with the blobs of a sound backup that has its id; return False if there is none."""
+        for index in (each for each in self._read_indexes() if each.image.id == image.id):
+            if all(map(self._is_sound, index.blobs.values())):
+                write_private(self._index_path(image), msgspec.json.encode(msgspec.structs.replace(index, image=image)))
+                return True
+        return False
+
     def read(self, image: LocalImage) -> Generator[bytes]:
         """Yield an image's archive, in pieces that are never empty."""
         index = msgspec.json.decode(self._index_path(image).read_bytes(), type=_BackupIndex)
@@ -105,6 +113,10 @@ class ImageBackups:
                 os.fsync(file.fileno())
                 partial.replace(blob)
         return blob.name
+
+    def _is_sound(self, blob: str) -> bool:
+        digest = _read_digest(self._blobs / blob)
+        return digest is not None and blob.startswith(digest.hex())
 
     def _is_whole(self, blob: str) -> bool:
         try:

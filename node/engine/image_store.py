@@ -216,6 +216,8 @@ class DockerImages:
             for reference, image in in_docker.items():
                 if reference in references and (reference not in saved or saved[reference].origin != image.origin):
                     try:
+                        if self._backups.share(image):
+                            continue
                         self._backups.check_room(image.size_bytes)
                         with export_image(client, self._identities.engine_name(client, image.id)) as archive:
                             self._backups.write(image, archive)

@@ -252,11 +252,13 @@ class LocalImages:
 
     async def _obtain(self, image: LocalImage, source: Host, name_there: str) -> None:
         """Keep an image; load it from `source` first, unless this host has it in Docker or in a sound backup."""
-        with suppress(EngineError):
-            if (await self.store.find(image.id)).images:
-                await self._store_image(image)
-                return
-        await self._download(image, source, name_there)
+        # Services that are built from one folder have one image under several names.
+        async with self._fetching.setdefault(f"download of {image.id}", trio.Lock()):
+            with suppress(EngineError):
+                if (await self.store.find(image.id)).images:
+                    await self._store_image(image)
+                    return
+            await self._download(image, source, name_there)
         # The source backs up its local images, so this backup can wait instead of slowing the start of containers.
         await self._store_image(image, protect_now=not is_local(name_there))
 

@@ -6,6 +6,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from node.engine.image_backups import PIECE_BYTES, ImageBackups
 from node.model.local_images import LocalImage
@@ -62,6 +63,16 @@ def test_damaged_backup_does_not_count_until_its_blob_is_written_again(tmp_path:
     assert not ImageBackups(tmp_path).find()
     write(tmp_path, SECOND, packed(files_of(b"2")))
     assert read(tmp_path, FIRST) == files_of(b"1")
+
+
+def test_second_name_of_an_image_shares_its_backup_unless_that_is_damaged(tmp_path: Path) -> None:
+    backups, renamed = ImageBackups(tmp_path), replace(FIRST, name="worker")
+    write(tmp_path, FIRST, packed(files_of(b"1")))
+    assert (backups.share(renamed), backups.share(SECOND)) == (True, False)
+    backups.delete(FIRST)
+    assert (backups.find(), read(tmp_path, renamed)) == ([renamed], files_of(b"1"))
+    next(path for path in tmp_path.glob("blobs/*") if path.read_bytes() == b"shared").write_bytes(b"SHARED")
+    assert not backups.share(FIRST)
 
 
 def test_layer_that_would_fill_the_disk_is_refused(tmp_path: Path) -> None:

@@ -137,6 +137,23 @@ async def test_copy_is_backed_up_at_once_only_if_its_source_may_have_no_backup(h
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.tier(2)
+async def test_image_with_two_names_travels_once(hosts: Hosts) -> None:
+    first, asker, requests = await hosts.build(), hosts.both.asker, []
+    second = replace((await asker.engine.local_images.find()).images[0], name="worker")
+    await asker.engine.local_images.keep(second)
+
+    async def serve(request: ImageRequest, stream: StreamEnd) -> Ended:
+        requests.append(request)
+        return await hosts.parts[asker.me].serve(request, stream)
+
+    asker.streams.serve_images = serve
+    async with trio.open_nursery() as nursery:
+        for reference in (first, second.reference):
+            nursery.start_soon(hosts.there.fetch, reference)
+    assert (len(requests), len((await hosts.there.store.find()).images)) == (1, 2)
+
+
 def test_request_for_a_whole_archive_is_encoded_as_in_release_0_4() -> None:
     assert encode_stream_message(SendImage("a")) == b"\x92\xaasend image\xa1a"
 
