@@ -68,7 +68,7 @@ class BaseParts:
         self.gossip = self._make_gossip(identity)
         self.link = adapters.make_link(self.credentials, self._link_hooks(), self.invalid_inputs)
         self.consensus: Consensus = self._make_consensus(identity)
-        self.fence = Fence(self.consensus, folder.fence_file, adapters.offload, self.waker("own containers"))
+        self.fence = Fence(self.consensus, folder.fence_file, adapters.offload, self._wake_for_fence)
 
     def _make_gossip(self, identity: Identity) -> Gossip:
         adapters, notice = self.adapters, ProblemNotice()
@@ -154,6 +154,10 @@ class BaseParts:
     def waker(self, topic: Topic) -> Callable[[], None]:
         """Return a callback that wakes every part with `topic` in its `wakes_on`."""
         return lambda: self.later.parts().wake(topic)
+
+    def _wake_for_fence(self) -> None:
+        self.later.parts().wake("own containers")
+        self.later.parts().wake("fence")
 
     def removal_alarms(self) -> tuple[str, ...]:
         """Return an alarm message if peers reject this host as removed, or as dropped by `node recover`."""

@@ -93,6 +93,7 @@ class Orchestrator:
     _choice: str | None = None
     """What this host is set up for; None until the file is read."""
     _has_left: bool = False
+    _is_fencing: bool = False
     _stepping: trio.CancelScope = field(default_factory=trio.CancelScope)
     _lock: trio.Lock = field(default_factory=trio.Lock)
     _wakeup: Wakeup = field(default_factory=Wakeup)
@@ -103,8 +104,8 @@ class Orchestrator:
         return Part(
             "orchestrator",
             self.run,
-            wakes_on=("environments", "hosts", "control_planes"),
-            wake=self._wakeup.set,
+            wakes_on=("environments", "hosts", "control_planes", "fence"),
+            wake=self._wake,
             handlers=ASK_KEEPER.serve(self._handle_request),
         )
 
@@ -117,13 +118,14 @@ class Orchestrator:
                 state = self.consensus.state
                 host = None if self._has_left else host_of_node(state, self.me)
                 status, self._stepping = None, trio.CancelScope()
+                self._is_fencing = self.is_fenced() and not self._has_left
                 with self._stepping:
-                    if self.is_fenced() and not self._has_left:
+                    if self._is_fencing:
                         await self._fence()
                         continue
                     status = None if host is None else await self._step(state, host)
             wait = IDLE if status is None else STEP_INTERVALS[status.phase]
-            if host is not None and not self._has_left and status != host.orchestrator:
+            if host is not None and not (self._has_left or self.is_fenced()) and status != host.orchestrator:
                 wait = min(wait, STEP_INTERVALS["problem"])
                 with suppress(RefusedError, Unavailable):
                     await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
@@ -206,6 +208,11 @@ class Orchestrator:
         except* (RefusedError, Unavailable) as errors:
             log.debug("the step is repeated: %s", first_error(errors))
         return status
+
+    def _wake(self) -> None:
+        if self.is_fenced() and not self._is_fencing:
+            self._stepping.cancel()  # Without a majority, a step can hang for minutes.
+        self._wakeup.set()
 
     async def _fence(self) -> None:
         """Halt the workloads, and wait until it is time to check for new ones."""

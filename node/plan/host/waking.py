@@ -9,7 +9,10 @@ from node.model import Change, State, Table, host_of_node
 from node.plan.host.agent import concerns_host
 from protocol.ids import NodeId
 
-Topic = Table | Literal["any row", "own containers", "cluster", "gossip", "group", "own address", "overlay", "trust"]
+Topic = (
+    Table
+    | Literal["any row", "own containers", "cluster", "gossip", "group", "own address", "overlay", "trust", "fence"]
+)
 """A kind of change that a background loop can wait for. A table's name stands for any row of that table.
 
 - `any row`: a row of any table.
@@ -20,6 +23,7 @@ Topic = Table | Literal["any row", "own containers", "cluster", "gossip", "group
 - `own address`: this host's address.
 - `overlay`: the kind or MTU of this host's tunnel.
 - `trust`: the CAs that this host trusts.
+- `fence`: this host has learned that the cluster has replaced it.
 """
 
 WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own containers", "cluster"))

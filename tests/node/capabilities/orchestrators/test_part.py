@@ -282,3 +282,11 @@ async def test_fenced_host_only_halts_its_workloads_and_can_resume_or_leave(
         await host.part.remove_all()
         await trio.sleep(60)
     assert host.done == ["step swarm", "fence swarm", "step swarm", "fence swarm", "remove swarm"]
+
+
+async def test_fence_interrupts_a_hanging_step(autojump_clock: MockClock, host: KeptHost) -> None:
+    host.hangs.add("step")
+    async with host.running():
+        host.part.is_fenced = lambda: True
+        host.part._wake()
+        await until(lambda: "fence swarm" in host.done, 2)
