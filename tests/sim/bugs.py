@@ -1270,8 +1270,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "new container starts beside the old one of its host",
         "node.plan.host.agent",
-        "has_twin or slots.holds_back(row)",
-        "has_twin",
+        "bool(twin_wait) or slots.holds_back(row)",
+        "bool(twin_wait)",
         SERVICES,
     ),
     Bug(

@@ -47,7 +47,7 @@ from node.plan.host.shared_namespaces import (
     with_shared_namespaces,
 )
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
-from node.plan.host.twins import Twins
+from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
@@ -185,10 +185,10 @@ def host_steps(
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
-            has_twin, twin_error = twins.holds_back(row)
-            actions.waits += [now + TWIN_POLL_MS] if has_twin else []
+            twin_wait = twins.holds_back(row)
+            actions.waits += [now + TWIN_POLL_MS] if twin_wait else []
             if not actions.kills(row, there) and actions.has_room_for(uuid):
-                shared, is_held = sharing.get(uuid), has_twin or slots.holds_back(row)
+                shared, is_held = sharing.get(uuid), bool(twin_wait) or slots.holds_back(row)
                 step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
                 step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
                 if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
@@ -198,7 +198,7 @@ def host_steps(
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(stop_delays.delay(_with_exclusive_volumes(step, row), row, now)))
             seen = _status_of(state, host, row, there, attempt, problems or {})
-            seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_error)
+            seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_wait)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
             seen = _observe_failure(row)
@@ -706,9 +706,11 @@ def _with_quiesce_reason(seen: ContainerStatus, quiesced: Mapping[str, Quiescenc
     return msgspec.structs.replace(seen, quiesced_for=reason, message=f"{how} for a {reason}" if how else seen.message)
 
 
-def _with_twin_error(seen: ContainerStatus, error: str | None) -> ContainerStatus:
-    if error is None or seen.quiesced_for:
+def _with_twin_error(seen: ContainerStatus, wait: TwinWait | None) -> ContainerStatus:
+    if wait is None or (error := wait.message) is None or seen.quiesced_for:
         return seen
+    if not wait.yields:
+        return msgspec.structs.replace(seen, message=error[:MAX_MESSAGE])
     status = "exited" if seen.status == "exited" else "error"
     return msgspec.structs.replace(seen, status=status, message=error[:MAX_MESSAGE], step_failed=True, awaits_twin=True)
 

@@ -9,6 +9,8 @@ Exclusion Problem", part II): a container starts only if the state shows `awaits
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from posixpath import normpath
+from typing import NamedTuple
 
 from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
@@ -35,7 +37,24 @@ _DATABASES = {
 }
 """The names of the images and programs of common databases, whose role no tag, variable or option changes."""
 _SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
-_DATA_FOLDER = re.compile(r"(/var/lib/postgresql(/data)?|/var/lib/mysql|/data(/db)?|/bitnami/\w+(/data)?)/?")
+_DEFAULT_FOLDERS = {
+    "postgres": "/var/lib/postgresql/data",
+    "mysql": "/var/lib/mysql",
+    "redis": "/data",
+    "mongo": "/data/db",
+}
+_OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
+"""Where other images than those with the _DEFAULT_FOLDERS keep their data."""
+_FOLDER_OPTION = re.compile(r" (?:-D ?|--(?:datadir|dir|dbpath)[ =])(/\S*)")
+
+
+class TwinWait(NamedTuple):
+    """Why a container must not start yet."""
+
+    message: str | None = None
+    """None if the wait is momentary."""
+    yields: bool = False
+    """Whether the container gives way to its twin, and reports that as `awaits_twin`."""
 
 
 class Twins:
@@ -51,49 +70,78 @@ class Twins:
         self._state, self._known, self._shared, self._now = state, known, shared_folders(state.settings), now
         self._running = {uuid for uuid, there in known.items() if there.status == "running"}
         self._starting = {row.uuid for row in active} - self._running
+        self._data: dict[int, dict[object, str]] = {}
 
-    def holds_back(self, row: Container) -> tuple[bool, str | None]:
-        """Return whether a container must not start yet, and the error to report unless the wait is momentary."""
+    def holds_back(self, row: Container) -> TwinWait | None:
+        """Return why a container must not start yet, or None if it may."""
         if row.uuid in self._running or not _is_wanted(row):
-            return False, None
-        is_undecided = False
-        for other, common, is_all in self._other_writers(row):
-            # Two servers that each have data of their own may share a folder for dumps or certificates.
-            is_similar, database = is_all and _is_similar(row, other), self._common_database(row, other, common)
-            is_twin, name = bool(database) or (is_similar and self._has_same_command(row, other)), database or common[0]
-            if is_twin and self._has_priority(other, row):
-                return True, (
+            return None
+        wait = None
+        for other in self._neighbours(row):
+            common = self._common_data(row, other)
+            is_similar = bool(common) and _is_similar(row, other)
+            name = common if is_similar and self._has_same_command(row, other) else self._common_database(row, other)
+            if name and self._has_priority(other, row):
+                message = (
                     f"{other.title} runs the same program on {name}, and a second server corrupts a database: stop or"
                     f" remove one of the two, or use another volume; the label {VOLUMES_LABEL}={SHARED} permits both"
                 )
-            if is_twin and other.host_id != row.host_id:
-                is_undecided |= row.seen.awaits_twin or self._may_start_unseen(other)
+                return TwinWait(message, yields=True)
+            is_remote = bool(name) and other.host_id != row.host_id
+            if is_remote and self._may_start_unseen(other):
+                advice = f"if this lasts, remove {other.title} or its service"
+                wait = TwinWait(f"waits for the host of {other.title} to confirm that it keeps off {name}: {advice}")
             # Docker tells the effective command only of a container that it has created.
-            is_undecided |= row.uuid not in self._known
-            is_undecided |= (is_similar or is_twin) and other.uuid in self._starting
-        return is_undecided, None
+            is_unknown = row.uuid not in self._known and (common or self._database_of(other))
+            is_racing = (is_similar or name) and other.uuid in self._starting
+            if is_unknown or is_racing or (is_remote and row.seen.awaits_twin):
+                wait = wait or TwinWait()
+        return wait
 
-    def _other_writers(self, row: Container) -> Iterator[tuple[Container, list[str], bool]]:
-        """Yield each other writer of a container's data, what both write, and whether that is all the data of one."""
-        mine = self._exclusive_data(row)
-        prefixes = tuple("/" if is_folder(name) else name for name in mine.values())  # A path has many spellings.
-        for other in self._state.containers.values() if mine else ():
-            if _may_share(row, other, prefixes) and (theirs := self._exclusive_data(other)):
-                common = [name for location, name in mine.items() if location in theirs]
-                if common:
-                    yield other, common, len(common) == min(len(mine), len(theirs))
+    def _neighbours(self, row: Container) -> Iterator[Container]:
+        """Yield the containers of other services that may mount something to which `row` writes."""
+        written = (name for name, writes in sources_of(row.launch).items() if writes)
+        prefixes = tuple("/" if is_folder(name) else name for name in written)  # Folders can contain each other.
+        others = self._state.containers.values() if prefixes and not _accepts_writers(row.launch) else ()
+        return (each for each in others if _may_share(row, each, prefixes) and not _accepts_writers(each.launch))
 
-    def _common_database(self, row: Container, other: Container, common: list[str]) -> str | None:
-        """Return the volume in `common` that is the data directory of two database servers of one kind, or None."""
-        if (kind := self._database_of(row)) is None or kind != self._database_of(other):
+    def _common_data(self, row: Container, other: Container) -> str | None:
+        """Return a volume or folder that both containers write, if one writes to all that the other does."""
+        for each in (row, other):
+            if each.id not in self._data:
+                self._data[each.id] = self._exclusive_data(each)
+        mine, theirs = self._data[row.id], self._data[other.id]
+        # Two servers that each have data of their own may share a folder for dumps or certificates.
+        common = [name for location, name in mine.items() if location in theirs]
+        return common[0] if 0 < len(common) == min(len(mine), len(theirs)) else None
+
+    def _common_database(self, row: Container, other: Container) -> str | None:
+        """Return the volume or folder in which two database servers have the same data directory, or None."""
+        if (kind := self._database_of(row)) is None:
             return None
-        custom = row.launch.environment.get("PGDATA") or ""
-        mounts = ((name, target) for name, target, _ in mounts_with_targets(row.launch.data_volumes) if name in common)
-        return next((name for name, to in mounts if _DATA_FOLDER.fullmatch(to) or is_within(custom, [to])), None)
+        is_same_program = split_image(row.launch.image)[0] == split_image(other.launch.image)[0]
+        if kind != self._database_of(other) and not (is_same_program and self._has_same_command(row, other)):
+            return None
+        theirs = self._data_directory(other, kind)
+        return next((name for location, name in self._data_directory(row, kind).items() if location in theirs), None)
+
+    def _data_directory(self, row: Container, kind: str) -> dict[object, str]:
+        """Return location → name of its volume or folder for a server's data directory; empty if it is not mounted."""
+        launch = row.launch
+        option = _FOLDER_OPTION.search(" ".join(("", *(launch.command or ()))))
+        folder = option[1] if option else launch.environment.get("PGDATA") or _DEFAULT_FOLDERS[kind]
+        mounts = {normpath(target): name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
+        target = max((each for each in mounts if is_within(folder, [each])), key=len, default="")
+        rest = normpath(folder).removeprefix(target) if target else ""
+        if (name := mounts.get(target or next(filter(_OTHER_FOLDERS.fullmatch, mounts), ""))) is None:
+            return {}
+        return {self._location(row, name + rest) if is_folder(name) else (self._location(row, name), rest): name}
 
     def _database_of(self, row: Container) -> str | None:
         """Return the kind of database server that a container runs; None for its clients and for other programs."""
         given = (*(row.launch.entry_point or ()), *(row.launch.command or ()))
+        if "--sentinel" in given:
+            return None
         there = self._known.get(row.uuid)
         words = there.command.split(maxsplit=2) if there and there.command else given
         program = next((word for word in words if "entry" not in word), "").rpartition("/")[2]
@@ -111,10 +159,8 @@ class Twins:
         return _is_wanted(other) or last_heard < (other.since or 0) + REPORT_DELAY_MS
 
     def _exclusive_data(self, row: Container) -> dict[object, str]:
-        """Return location → name for the data that a container writes; empty if it accepts other writers."""
+        """Return location → name for the data that a container writes; empty if its service has several writers."""
         launch, service = row.launch, self._state.services.get(row.service_id or 0)
-        if not launch.data_volumes or may_lose_data(launch) or launch.labels.get(VOLUMES_LABEL) == SHARED:
-            return {}
         if service and contested_volume(service, self._shared, stack=self._state.stacks[service.stack_id].name):
             return {}
         return {self._location(row, name): name for name, writes in sources_of(launch).items() if writes}
@@ -135,13 +181,14 @@ class Twins:
         """Whether `other` runs, or starts first: a twin that already waits comes last, and otherwise the newer one."""
         if other.uuid in self._running or (other.host_id != row.host_id and other.seen.status == "running"):
             return True
-        host = self._state.hosts.get(other.host_id or 0)
-        if host and host.id != row.host_id and not host.up and self._may_start_unseen(other):
-            return True
         service = self._state.services.get(other.service_id or 0)
         is_replaced = row.seen.awaits_twin and service is not None and service.state in ("upgrading", "rolling-back")
         is_first = (other.seen.awaits_twin, other.id) < (row.seen.awaits_twin, row.id)
         return is_first and (is_replaced or _is_wanted(other))
+
+
+def _accepts_writers(launch: LaunchConfig) -> bool:
+    return may_lose_data(launch) or launch.labels.get(VOLUMES_LABEL) == SHARED
 
 
 def _is_wanted(row: Container) -> bool:

@@ -152,7 +152,10 @@ def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None
         ({"image_uuid": "docker:our-own"}, "docker-entrypoint.sh postgres", True),
         ({"command": ("psql", "postgres")}, "docker-entrypoint.sh psql postgres", False),
         ({"entry_point": ("/backup.sh",)}, "/backup.sh", False),
-        ({"data_volumes": ("db:/pg",), "environment": {"PGDATA": "/pg/main"}}, "", True),
+        ({"data_volumes": ("db:/pg",), "environment": {"PGDATA": "/pg/"}}, "", True),
+        ({"environment": {"PGDATA": "/data/second"}}, "", False),
+        ({"data_volumes": ("db:/pg",), "command": ("postgres", "-D", "/pg")}, "", True),
+        ({"data_volumes": ("db:/var/lib/postgresql/18/docker",), "image_uuid": "docker:postgres:18"}, "", True),
         ({"data_volumes": ("logs:/var/lib/postgresql/archive",), "environment": {"ROLE": "standby"}}, "", False),
         ({"image_uuid": "docker:redis"}, "", False),
         ({"data_volumes": ("other:/data", "logs:/logs")}, "", False),
@@ -190,3 +193,30 @@ def test_twins_on_two_hosts_never_overlap_however_late_a_start_is_reported(seed:
                 docker[host] = replace(docker[host], status="exited", exit_code=0, finished=now)
         assert [each.status for each in docker.values()] != ["running", "running"], step
     assert starts
+
+
+POSTGRES = {"image_uuid": "docker:postgres"}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "scale"),
+    [("db:/data", "db:/data", 2), ("/srv/pg/data:/var/lib/postgresql/data", "/srv/pg:/var/lib/postgresql", 1)],
+)
+def test_database_is_protected_from_replicas_and_enclosing_folders(first: str, second: str, scale: int) -> None:
+    state = pair(POSTGRES | {"data_volumes": (first,)}, POSTGRES | {"data_volumes": (second,)}, scale=scale)
+    assert not started(state, *created(state)[:-1], make(state.containers[scale + 1]))
+
+
+def test_own_database_image_is_recognised_on_another_host() -> None:
+    state = pair(NFS, NFS | {"requested_host_id": 2, "environment": {"A": "1"}})
+    assert not started(reported(state, make(state.containers[1])), created(state, command="postgres")[1], host=2)
+
+
+def test_server_names_an_unconfirmed_twin_and_keeps_its_priority() -> None:
+    state = done(pair(NFS, NFS | {"requested_host_id": 2}), c.MarkHostDown(id=2, why=""))
+    first, second = created(state)
+    state = reported(state, first)
+    assert "remove shop_clone_1" in str(state.containers[1].seen.message)
+    state = done(state, c.MarkHostUp(id=2, why=""))
+    assert not started(state, second, host=2)
+    assert started(reported(state, second, host=2), first) == [1]
