@@ -182,7 +182,7 @@ def _token_values(call: Call, row: JoinToken) -> Values:
         why = why_invalid(call.state, row) or ("has expired" if _is_spent(call, row) else None)
     secret = call.node.join_secrets.latest(row)
     shown = {}
-    if secret is not None and row.state == "active" and why is None:
+    if secret is not None and row.state == "active" and why is None and not why_no_delegation(call, "join tokens"):
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
         token = ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret)
         shown = _join_instructions(call, token, row.uses_left)

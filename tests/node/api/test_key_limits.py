@@ -109,6 +109,14 @@ async def test_join_token_ends_with_the_key_of_an_account_that_made_it(site: Sit
     assert "refused" in (await site.world.root.get(url)).body["description"]
 
 
+async def test_expiring_key_reads_no_join_token(site: Site) -> None:
+    site.role = "admin"
+    url = f"{INSIDE}/registrationtokens/{(await site.ask('POST', f'{INSIDE}/registrationtokens', {})).body['id']}"
+    assert (await site.ask("GET", url)).body["token"]
+    await use_new_key(site, expires=site.world.replica.now + 1000)
+    assert not (await site.ask("GET", url)).body.get("token")
+
+
 async def test_key_of_an_ordinary_account_adds_no_login(site: Site) -> None:
     site.role = "user"
     await use_new_key(site)
