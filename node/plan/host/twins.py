@@ -29,6 +29,7 @@ from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volu
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
+_SAME_PROGRAM = "runs the same program on"
 _DATABASES = {
     "postgres": re.compile(r"postgres(ql)?|postgis|pgvector|timescaledb(-ha)?"),
     "mysql": re.compile(r"mysqld?|mariadbd?"),
@@ -83,7 +84,7 @@ class Twins:
             name = common if is_similar and self._has_same_command(row, other) else self._common_database(row, other)
             if name and self._has_priority(other, row):
                 message = (
-                    f"{other.title} runs the same program on {name}, and a second server corrupts a database: stop or"
+                    f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: stop or"
                     f" remove one of the two, or use another volume; the label {VOLUMES_LABEL}={SHARED} permits both"
                 )
                 return TwinWait(message, yields=True)
@@ -94,7 +95,7 @@ class Twins:
             # Docker tells the effective command only of a container that it has created.
             is_unknown = row.uuid not in self._known and (common or self._database_of(other))
             is_racing = (is_similar or name) and other.uuid in self._starting
-            if is_unknown or is_racing or (is_remote and row.seen.awaits_twin):
+            if is_unknown or is_racing or (is_remote and _has_yielded(row)):
                 wait = wait or TwinWait()
         return wait
 
@@ -153,7 +154,7 @@ class Twins:
     def _may_start_unseen(self, other: Container) -> bool:
         """Whether a container on another host may have started without the state knowing it yet."""
         host = self._state.hosts.get(other.host_id or 0)
-        if host is None or other.seen.awaits_twin or self._state.feature_level < 5:
+        if host is None or _has_yielded(other):
             return False
         last_heard = self._now if host.up else host.since or 0
         return _is_wanted(other) or last_heard < (other.since or 0) + REPORT_DELAY_MS
@@ -185,6 +186,11 @@ class Twins:
         is_replaced = row.seen.awaits_twin and service is not None and service.state in ("upgrading", "rolling-back")
         is_first = (other.seen.awaits_twin, other.id) < (row.seen.awaits_twin, row.id)
         return is_first and (is_replaced or _is_wanted(other))
+
+
+def _has_yielded(row: Container) -> bool:
+    """Whether a container has reported that it waits. During a cluster's upgrade from 0.4, only its message says so."""
+    return row.seen.awaits_twin or (row.seen.step_failed and _SAME_PROGRAM in (row.seen.message or ""))
 
 
 def _accepts_writers(launch: LaunchConfig) -> bool:

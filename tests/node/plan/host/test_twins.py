@@ -220,3 +220,12 @@ def test_server_names_an_unconfirmed_twin_and_keeps_its_priority() -> None:
     state = done(state, c.MarkHostUp(id=2, why=""))
     assert not started(state, second, host=2)
     assert started(reported(state, second, host=2), first) == [1]
+
+
+def test_twins_on_two_hosts_agree_before_the_upgrade_of_the_cluster_is_finished() -> None:
+    state = pair(NFS, NFS | {"requested_host_id": 2}, feature_level=4)
+    first, second = created(state)
+    [report] = plan(state, second, host=2).observations
+    report = replace(report, seen=replace(report.seen, awaits_twin=False))
+    assert not started(state, first)
+    assert started(done(state, c.ReportContainers(node=state.hosts[2].node, observations=(report,))), first) == [1]
