@@ -10,6 +10,7 @@ from node.runtime.untrusted_files import HEAD_BYTES, read_head
 from tests.test_imports import sources
 
 OWN_FILES = {
+    "build_cache.py": 1,
     "anonymous_volumes.py": 2,
     "own_containers.py": 1,
     "pulled.py": 1,
