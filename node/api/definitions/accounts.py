@@ -172,11 +172,15 @@ def _may_see_password(call: Call, row: Password) -> bool:
     return call.caller.kind == "admin" or row.account_id == call.caller.account_id
 
 
+def _is_session_or_admin(call: Call) -> bool:
+    return call.caller.key_id is None or call.caller.kind == "admin"
+
+
 def _check_may_add_login(call: Call, account_id: int) -> None:
     """Refuse non-administrators if a new login could take a provider user's name, or bypass the second factor."""
     if (why := why_no_delegation(call, "logins")) is not None:
         raise ApiError("Forbidden", why)
-    if call.caller.key_id is not None and call.caller.kind != "admin":
+    if not _is_session_or_admin(call):
         raise ApiError("Forbidden", "a key adds no login, which would outlive it: log in, or ask an administrator")
     is_guarded = active_provider(call.state) is not None or factor_of(call.state, account_id) is not None
     if is_guarded and call.caller.kind != "admin":
@@ -251,6 +255,7 @@ PASSWORD = Definition(
     id="password",
     prefix="1c",
     plural="passwords",
+    may_create=_is_session_or_admin,
     fields={
         **common_fields(CREDENTIAL_STATES),
         "accountId": define("reference[account]", CREATE | NULLABLE, max_length=255),

@@ -37,6 +37,8 @@ def modifiers_of(spec: Field) -> tuple[str, ...]:
 def render_schema(call: Call, definition: Definition) -> Json:
     """Return the schema of one API type as JSON, limited to what the caller's role may use."""
     letters = rights(call, definition)
+    if definition.may_create is not None and not definition.may_create(call):
+        letters = letters.replace("c", "")
     role = role_for(call, definition)
     links = {"self": f"{call.urls.collection('schemas')}/{definition.id.lower()}"}
     if "r" in letters:
