@@ -38,6 +38,8 @@ class Part:
     """Returns the current warnings for operators, with advice.  Every host lists each of them as a problem."""
     problem: Callable[[], Problem | None] = lambda: None
     """Returns a problem of this host for gossip to announce to the other hosts, or None."""
+    why_not_halted: Callable[[], str | None] = lambda: None
+    """Asked on a fenced host. Returns why workloads of this part may still run, or None once they are halted."""
     is_base: bool = False
     """Whether the part keeps this node in touch with other nodes. Such parts start first and end last."""
     is_supervised: bool = True
@@ -78,6 +80,10 @@ class Parts:
     def alarms(self) -> tuple[str, ...]:
         """Return the alarms of all parts, and those about parts that fail."""
         return (*(alarm for part in self.all for alarm in part.alarms()), *self._supervisor.alarms)
+
+    def why_not_halted(self) -> str:
+        """Return why workloads may still run on this fenced host; empty once all parts have halted theirs."""
+        return "; ".join(filter(None, (part.why_not_halted() for part in self.all)))
 
     def problem(self) -> Problem | None:
         """Return the problem of the first part that has one."""

@@ -68,7 +68,13 @@ class BaseParts:
         self.gossip = self._make_gossip(identity)
         self.link = adapters.make_link(self.credentials, self._link_hooks(), self.invalid_inputs)
         self.consensus: Consensus = self._make_consensus(identity)
-        self.fence = Fence(self.consensus, folder.fence_file, adapters.offload, self._wake_for_fence)
+        self.fence = Fence(
+            self.consensus,
+            folder.fence_file,
+            adapters.offload,
+            self._wake_for_fence,
+            lambda: later.parts().why_not_halted(),
+        )
 
     def _make_gossip(self, identity: Identity) -> Gossip:
         adapters, notice = self.adapters, ProblemNotice()

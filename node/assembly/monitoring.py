@@ -70,7 +70,9 @@ class MonitoringParts:
             consensus,
             now_ms,
             lambda: host.names.lost,
-            lambda: replace(self.reporter.view(), is_fenced=base.fence.is_fenced),
+            lambda: replace(
+                self.reporter.view(), is_fenced=base.fence.is_fenced, why_not_halted=base.fence.why_not_halted()
+            ),
         )
         sending = (post.send, link, base.folder.path / "alerts.json", offload)
         self.alerts = AlertDispatcher(

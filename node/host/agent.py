@@ -118,6 +118,11 @@ class Agent:
     `fetch` gets an image from another host. `balancers` prepares the files of load balancer containers.
     `counters` tells when the load balancers of all hosts have finished their requests to a container that is to stop.
     `containers_with` returns the running containers that mount any of the given volumes, including foreign ones.
+
+    `seal_private` opens registry passwords and secrets, and `signing_key` makes the API keys of containers.
+    `host_search` returns this host's search domains. `is_refused` tells whether another host says that this one is
+    no member, and `is_fenced` whether that is certain, so that all containers must stop. `guard` keeps their
+    firewall rules. `quiescer` knows the containers that a backup or a restore needs as they are.
     """
 
     def __init__(
@@ -140,12 +145,6 @@ class Agent:
         fetch: Fetch | None = None,
         containers_with: Callable[[Collection[str]], Awaitable[list[MountingContainer]]] | None = None,
     ) -> None:
-        """`seal_private` opens registry passwords and secrets, and `signing_key` makes the API keys of containers.
-
-        `host_search` returns this host's search domains. `is_refused` tells whether another host says that this one is
-        no member, and `is_fenced` whether that is certain, so that all containers must stop. `guard` keeps their
-        firewall rules. `quiescer` knows the containers that a backup or a restore needs as they are.
-        """
         self._me, self._consensus = me, consensus
         self._engine = engine
         self._ready = ready
@@ -180,11 +179,18 @@ class Agent:
         self._problem: str | None = None
         """Why the engine cannot be used; logged once."""
         self._listing_since: float | None = None
+        self._is_halted = False
+        """Whether the latest round found this host fenced, and no container running or starting."""
 
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
-        return Part("agent", self.run, wakes_on=("own containers",), wake=self.wakeup.set)
+        return Part(
+            "agent", self.run, wakes_on=("own containers",), wake=self.wakeup.set, why_not_halted=self._why_not_halted
+        )
+
+    def _why_not_halted(self) -> str | None:
+        return self._problem or (None if self._is_halted else "not all containers have stopped")
 
     @property
     def listing_seconds(self) -> float:
@@ -256,7 +262,8 @@ class Agent:
         """Stop and remove all containers of the cluster on this host; EngineError names those that remain."""
         self._is_leaving = True
         with trio.move_on_after(LAST_STEPS_TIMEOUT):
-            await self._wait_last_steps()
+            while _may_be_starting(self._memory):
+                await trio.sleep(0.1)
         for _ in range(REMOVE_ROUNDS):
             left = await self._list_own()
             if not left:
@@ -268,11 +275,6 @@ class Agent:
             names = ", ".join(sorted(one.name for one in left))
             raise EngineError("failed", f"these containers are still here: {names}; `docker rm -f` them")
         await self._engine.drop_secrets(besides=())
-
-    async def _wait_last_steps(self) -> None:
-        """Wait for steps that create or start a container.  A pull does neither, and may take long."""
-        while any(one.busy not in (None, Pull, Resolve) for one in self._memory.attempts.values()):
-            await trio.sleep(0.1)
 
     async def _list_own(self) -> tuple[EngineContainer, ...]:
         return pick_own(self._consensus.state, await self._engine.list_containers())
@@ -290,6 +292,7 @@ class Agent:
         """Run one round; return how long to wait for the next if nothing happens."""
         if self._is_fenced():
             return await self._stop_all(nursery)
+        self._is_halted = False
         host = host_of_node(self._consensus.state, self._me)
         if host is None:
             return MAX_ROUND_INTERVAL
@@ -343,6 +346,8 @@ class Agent:
         """Run one round of a fenced host; return how long to wait for the next."""
         memory, containers, now = self._memory, await self._list(), self._now_ms()
         plan = plan_fenced(self._consensus.state, containers, memory, now)
+        is_running = any(one.status == "running" for one in pick_own(self._consensus.state, containers))
+        self._is_halted = not (is_running or _may_be_starting(memory))
         self._begin(nursery, plan.actions)
         return _seconds_until_next_round(plan, now)
 
@@ -471,6 +476,11 @@ class Agent:
                 self._memory = note_report_lost(self._memory)
                 await trio.sleep(1.0)
                 self.wakeup.set()
+
+
+def _may_be_starting(memory: AgentMemory) -> bool:
+    """Whether a step under way may create or start a container.  A pull does neither, and may take long."""
+    return any(one.busy not in (None, Pull, Resolve) for one in memory.attempts.values())
 
 
 def _seconds_until_next_round(plan: HostPlan, now: int) -> float:

@@ -17,7 +17,7 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.parts import Part
-from node.plan.host.recovery import FENCE_EFFECT, generation_of, is_fencing_refusal
+from node.plan.host.recovery import describe_fencing, generation_of, is_fencing_refusal
 from node.ports import Offload
 from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
@@ -46,6 +46,8 @@ class Fence:
     offload: Offload
     on_fenced: Callable[[], None]
     """Called when the host becomes fenced."""
+    why_not_halted: Callable[[], str] = str
+    """Returns why workloads may still run on the fenced host; empty once all are halted."""
     _record: _FenceRecord | None = None
     _saved: _FenceRecord | None = None
     _wakeup: Wakeup = field(default_factory=Wakeup)
@@ -86,7 +88,7 @@ class Fence:
         if self._record is None or not self.is_fenced:
             return ()
         advice = "to use it again, run `node leave --force`, which keeps its volumes too, and join"
-        return (f"THIS HOST IS FENCED: {self._record.why}; {FENCE_EFFECT}; {advice}",)
+        return (f"THIS HOST IS FENCED: {self._record.why}; {describe_fencing(self.why_not_halted())}; {advice}",)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Save each new fence, until cancelled."""

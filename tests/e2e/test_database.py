@@ -253,7 +253,7 @@ def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, da
     lab.kill(old)
     lab.start(old)
     lab.detach(old, ["node", "start"])
-    eventually(lambda: "FENCED" in cluster.node(old, "status", check=False), "it knows that after a reboot")
+    eventually(lambda: "are halted" in cluster.node(old, "status", check=False), "it knows that after a reboot")
     time.sleep(20)  # A host without a leader starts its containers after 15 s.
     assert not cluster.docker_names(old)
     cluster.node(old, "leave", "--force", "--yes")

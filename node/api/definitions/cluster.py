@@ -168,9 +168,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     ),
     "created": define("date", NULLABLE),
     "featureLevel": define("int", description="the feature level that all hosts support"),
-    "fenced": define(
-        "boolean", description="whether the answering node has stopped its containers because it was replaced"
-    ),
+    "fenced": define("boolean", description="whether the answering node stops its containers because it was replaced"),
     "id": define("string"),
     "isolatedSince": define(
         "date", NULLABLE, description="since when the answering node reaches too few voters for a leader"

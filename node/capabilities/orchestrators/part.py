@@ -54,6 +54,7 @@ CONTENTS = b"contents"
 CONTENTS_TIMEOUT = 20.0
 MAX_CONTENTS = 20
 """Most object names in the response to CONTENTS."""
+_HALT_PENDING = "Swarm and Kubernetes are not checked yet"
 
 log = logging.getLogger("corral.orchestrator")
 
@@ -94,6 +95,7 @@ class Orchestrator:
     """What this host is set up for; None until the file is read."""
     _has_left: bool = False
     _is_fencing: bool = False
+    _why_not_halted: str | None = _HALT_PENDING
     _stepping: trio.CancelScope = field(default_factory=trio.CancelScope)
     _lock: trio.Lock = field(default_factory=trio.Lock)
     _wakeup: Wakeup = field(default_factory=Wakeup)
@@ -107,6 +109,7 @@ class Orchestrator:
             wakes_on=("environments", "hosts", "control_planes", "fence"),
             wake=self._wake,
             handlers=ASK_KEEPER.serve(self._handle_request),
+            why_not_halted=lambda: self._why_not_halted,
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -123,6 +126,7 @@ class Orchestrator:
                     if self._is_fencing:
                         await self._fence()
                         continue
+                    self._why_not_halted = _HALT_PENDING
                     status = None if host is None else await self._step(state, host)
             wait = IDLE if status is None else STEP_INTERVALS[status.phase]
             if host is not None and not (self._has_left or self.is_fenced()) and status != host.orchestrator:
@@ -220,7 +224,9 @@ class Orchestrator:
             if choice := self._read_choice():
                 with _limited(REMOVE_TIMEOUT, "fencing"):
                     await self._load(choice).fence()
+            self._why_not_halted = None
         except* (OrchestratorError, EngineError, OSError) as errors:
+            self._why_not_halted = f"cannot halt Swarm or Kubernetes: {first_error(errors)}"
             log.error("workloads may still run on this fenced host: %s", first_error(errors))
         await trio.sleep(STEP_INTERVALS["problem"])
 

@@ -177,8 +177,6 @@ def _truncated(texts: Collection[str]) -> tuple[str, ...]:
     return (*list(texts)[:MAX_NAMED], *more)
 
 
-FENCE_EFFECT = "Corral's containers and any workloads of Swarm or Kubernetes are halted, and their data is kept"
-"""What the messages of a fenced host say about its containers."""
 GIVEN_UP = "was given up by `node recover`"
 """The phrase by which an expelled host recognises the refusal from `explain_given_up`."""
 REMOVED = "was removed from the cluster"
@@ -186,6 +184,13 @@ REMOVED = "was removed from the cluster"
 
 Hosts of different releases match on this phrase and on GIVEN_UP, so neither may ever change.
 """
+
+
+def describe_fencing(why_not_halted: str) -> str:
+    """Return what the messages of a fenced host say about its workloads. The reason is empty if all are halted."""
+    if why_not_halted:
+        return f"ITS WORKLOADS MAY STILL RUN ({why_not_halted[:160]}): if this lasts, turn the host off"
+    return "Corral's containers and any workloads of Swarm or Kubernetes are halted, and their data is kept"
 
 
 def explain_given_up(state: State, node: NodeId) -> str | None:

@@ -16,8 +16,10 @@ from node.membership.fence import Fence
 from node.model.cluster import ClusterRecovery
 from node.peers.link import REFUSAL, WRONG_ENVIRONMENT
 from node.plan.host.recovery import explain_given_up, explain_removed
+from node.ports import EngineError
 from tests.fakes.consensus import run_here
 from tests.fakes.states import done, found, grown, node_id, resolved, with_service, with_stack
+from tests.node.host.test_agent import until
 from tests.node.host.test_agent_return import Returning
 from tests.node.plan.leader.services.test_lifecycle import planned
 
@@ -74,3 +76,35 @@ async def test_fenced_host_stops_its_containers_until_a_restored_cluster_takes_i
     restored = ClusterRecovery(generation=RECOVERY.generation + 1, founder=node_id(3))
     replica.restore(replace(replica.state, cluster=replace(replica.state.cluster, recovery=restored)))
     assert await statuses_after_a_daemon(GIVEN_UP) == ["running"], "a peer that has yet to follow says so once more"
+
+
+class StuckEngine(MemoryEngine):
+    """An engine whose containers cannot be stopped, as with a hanging NFS mount."""
+
+    is_stuck = True
+
+    async def stop(self, external_id: str, timeout: float) -> None:
+        if self.is_stuck:
+            raise EngineError("failed", "tried to kill container, but did not receive an exit event")
+        await super().stop(external_id, timeout)
+
+
+async def test_alarm_says_halted_only_once_docker_runs_no_container(autojump_clock: MockClock, tmp_path: Path) -> None:
+    replica = host(has_leader=True)
+    consensus, engine = cast(Consensus, replica), StuckEngine(replica.now_ms)
+    agent = Agent(node_id(1), consensus, engine, now_ms=replica.now_ms, is_fenced=lambda: fence.is_fenced)
+    fence: Fence = Fence(
+        consensus, tmp_path / "f", run_here, agent.wakeup.set, lambda: agent.part.why_not_halted() or ""
+    )
+    async with trio.open_nursery() as nursery:
+        await nursery.start(agent.run)
+        await trio.sleep(2 * MAX_ROUND_INTERVAL + 1)
+        fence.note_refusal(GIVEN_UP)
+        for _ in range(20):
+            assert "MAY STILL RUN" in fence.alarms()[0]
+            await trio.sleep(1)
+        engine.is_stuck = False
+        replica.now += 60_000
+        await until(lambda: "are halted" in fence.alarms()[0], 60)
+        assert [each.status for each in await engine.list_containers()] == ["exited"]
+        nursery.cancel_scope.cancel()

@@ -290,3 +290,17 @@ async def test_fence_interrupts_a_hanging_step(autojump_clock: MockClock, host: 
         host.part.is_fenced = lambda: True
         host.part._wake()
         await until(lambda: "fence swarm" in host.done, 2)
+
+
+async def test_workloads_count_as_halted_only_after_a_fencing_that_succeeded(
+    autojump_clock: MockClock, host: KeptHost
+) -> None:
+    async with host.running():
+        why_not_halted = host.part.part.why_not_halted
+        host.fails["fence"], host.part.is_fenced = "Docker is down", lambda: True
+        assert why_not_halted()
+        await until(lambda: "Docker is down" in str(why_not_halted()), 10)
+        host.fails.clear()
+        await until(lambda: not why_not_halted(), 10)
+        host.part.is_fenced = lambda: False
+        await until(lambda: bool(why_not_halted()), 10)

@@ -20,7 +20,7 @@ from node.capabilities.volumes.plan.backups import failing_backups, unscheduled_
 from node.model import State, host_of_node
 from node.plan.authority import describe_progress
 from node.plan.host.problems import read_only_nodes
-from node.plan.host.recovery import FENCE_EFFECT
+from node.plan.host.recovery import describe_fencing
 from node.state.tables.backup_repositories import repository_of
 
 DAY_MS = 86_400_000
@@ -76,7 +76,7 @@ def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
 
 def fenced_problem(view: LocalView, now: int) -> Problem:
     """Return the only problem of a fenced host.  Its state is outdated, so any other advice would mislead."""
-    what = f"THIS HOST IS FENCED: the cluster has replaced it, so {FENCE_EFFECT}"
+    what = f"THIS HOST IS FENCED: the cluster has replaced it; {describe_fencing(view.why_not_halted)}"
     advice = (
         "to use it again, run `node leave --force`, which keeps its volumes, and join; other hosts show the cluster"
     )

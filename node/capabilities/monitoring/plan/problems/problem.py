@@ -89,6 +89,8 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
     """When this node lost contact with the leader; None while it has a leader."""
     is_fenced: bool = False
     """Whether this node knows that the cluster has replaced its host."""
+    why_not_halted: str = ""
+    """If this host is fenced, why its workloads may still run; empty once all are halted."""
     lost: frozenset[NodeId] = frozenset()
     """The nodes whose whole machine is unreachable, not only their daemon."""
     alarms: tuple[HostAlarm, ...] = ()
