@@ -28,7 +28,7 @@ from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.usage import USAGE_FILE
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
-from node.api.derived.drains import awaits_host_report, drain_values, pods_left
+from node.api.derived.drains import awaited_host_report, drain_values, pods_left
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
@@ -82,6 +82,7 @@ def _message(call: Call, row: Host) -> str | None:
         describe_tunnel(row),
         problem_text(call.members.get(row.node)),
         orchestrator_message,
+        awaited_host_report(row) if row.drain else None,
     )
     return "; ".join(each for each in problems if each) or None
 
@@ -91,7 +92,7 @@ def _drain(call: Call, row: Host) -> Values | None:
         return None
     pods = pods_left(call.state, row)
     values = drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
-    return values | {"state": "draining"} if awaits_host_report(row) or drain_waits_for(call.state, row) else values
+    return values | {"state": "draining"} if awaited_host_report(row) or drain_waits_for(call.state, row) else values
 
 
 def _values(call: Call, row: Host) -> Values:

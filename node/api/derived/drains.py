@@ -55,10 +55,12 @@ def drain_values(
     return {"containers": found, "deadline": drain.until, "state": "draining" if is_busy else "drained"}
 
 
-def awaits_host_report(host: Host) -> bool:
-    """Return whether a host may still run workloads that the state does not list, so that its drain is not done."""
-    is_starting = host.orchestrator is not None and host.orchestrator.phase == "starting"
-    return host.up and (is_starting or (host.may_run_leftovers and is_engine_responsive(host)))
+def awaited_host_report(host: Host) -> str | None:
+    """Return why a host may still run workloads that the state does not list, so that its drain is not done."""
+    if host.up and host.may_run_leftovers and is_engine_responsive(host):
+        return "it stops containers that were replaced while it was down; if this lasts, see `docker ps` there"
+    is_starting = host.up and host.orchestrator is not None and host.orchestrator.phase == "starting"
+    return "its orchestrator is starting" if is_starting else None
 
 
 def pods_left(state: State, host: Host) -> Sequence[LeftPod]:

@@ -23,7 +23,7 @@ from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import connection_options, wait_options
-from node.cli.output import clean, parse_span
+from node.cli.output import clean, message_of, parse_span
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import wait_for_services
 
@@ -66,7 +66,7 @@ def describe_progress(name: str, row: Json, total: int) -> str:
     """Return the progress line for a host's drain; `total` is the number of containers to move."""
     left = _pending_containers(row)
     if not left and drain_of(row)["state"] == "draining":
-        return f"host {clean(name)}: {_orchestrator_message(row) or 'draining'}"
+        return f"host {clean(name)}: {_orchestrator_message(row) or clean(message_of(row)) or 'draining'}"
     if not left:
         return f"host {clean(name)}: drained"
     # What cannot move now comes first: someone may have to make room.

@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.api.derived.drains import awaits_host_report
+from node.api.derived.drains import awaited_host_report
 from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus
 from node.commands import (
@@ -613,5 +613,5 @@ async def test_drain_waits_for_containers_that_were_given_up_during_an_outage(au
         await host.consensus.submit(Batch(commands=outage))
         await trio.sleep(800)
         assert (host.rows(), [each.status for each in host.held()]) == ([], ["running"])
-        assert awaits_host_report(host.consensus.state.hosts[1])
-        await until(lambda: not awaits_host_report(host.consensus.state.hosts[1]), 150)
+        assert "docker ps" in str(awaited_host_report(host.consensus.state.hosts[1]))
+        await until(lambda: not awaited_host_report(host.consensus.state.hosts[1]), 150)
