@@ -29,6 +29,8 @@ from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volu
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
+MAX_COMMAND_CHARS = 2048
+"""How much of a command is searched for a database server."""
 _SAME_PROGRAM = "runs the same program on"
 _DATABASES = {
     "postgres": re.compile(r"postgres(ql)?|postgis|pgvector|timescaledb(-ha)?"),
@@ -47,6 +49,9 @@ _DEFAULT_FOLDERS = {
 _OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r" (?:-D ?|--(?:datadir|dir|dbpath)[ =])(/\S*)")
+_SHELL = re.compile(r"\b(?:ba|da|a)?sh -[a-z]*c ")
+_NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
+"""Mount points that are never a server's data directory."""
 
 
 class TwinWait(NamedTuple):
@@ -134,7 +139,7 @@ class Twins:
         mounts = {normpath(target): name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
         target = max((each for each in mounts if is_within(folder, [each])), key=len, default="")
         rest = normpath(folder).removeprefix(target) if target else ""
-        if (name := mounts.get(target or next(filter(_OTHER_FOLDERS.fullmatch, mounts), ""))) is None:
+        if (name := mounts.get(target or _likely_data_mount(mounts))) is None:
             return {}
         return {self._location(row, name + rest) if is_folder(name) else (self._location(row, name), rest): name}
 
@@ -144,9 +149,8 @@ class Twins:
         if "--sentinel" in given:
             return None
         there = self._known.get(row.uuid)
-        words = there.command.split(maxsplit=2) if there and there.command else given
-        program = next((word for word in words if "entry" not in word), "").rpartition("/")[2]
-        if program not in _SERVERS:
+        command = there.command if there and there.command else " ".join(given)
+        if not (program := next((each for each in _programs(command) if each in _SERVERS), "")):
             is_default = not given or given[0].startswith("-")
             program = split_image(row.launch.image)[0].rpartition("/")[2] if is_default else ""
         return next((kind for kind, names in _DATABASES.items() if names.fullmatch(program)), None)
@@ -186,6 +190,20 @@ class Twins:
         is_replaced = row.seen.awaits_twin and service is not None and service.state in ("upgrading", "rolling-back")
         is_first = (other.seen.awaits_twin, other.id) < (row.seen.awaits_twin, row.id)
         return is_first and (is_replaced or _is_wanted(other))
+
+
+def _programs(command: str) -> Iterator[str]:
+    """Yield the program of a command line, or those of its `sh -c` script, without entrypoint scripts and folders."""
+    script = _SHELL.split(command[:MAX_COMMAND_CHARS], maxsplit=1)[-1]
+    for line in re.split(r"[;&\n]", script):
+        words = (word for word in line.split() if word != "exec" and "entry" not in word and "=" not in word)
+        yield next(words, "").rpartition("/")[2]
+
+
+def _likely_data_mount(targets: Iterable[str]) -> str:
+    """Return where a server keeps its data if a config file or its image decides that; empty if that is unclear."""
+    possible = [each for each in targets if not is_within(each, _NO_DATA)]
+    return next(filter(_OTHER_FOLDERS.fullmatch, possible), possible[0] if len(possible) == 1 else "")
 
 
 def _has_yielded(row: Container) -> bool:
