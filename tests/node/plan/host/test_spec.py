@@ -95,3 +95,8 @@ def test_port_53_is_opened_on_the_hosts_own_address(addresses: tuple[str, ...], 
     host = replace(state.hosts[1], facts=replace(state.hosts[1].facts, addresses=addresses))
     spec = render_spec(state.containers[1], replace(state, hosts={1: host}))
     assert [port.bind for port in spec.ports] == [bind, bind, ""]
+
+
+def test_docker_does_not_revive_a_stopped_writer() -> None:
+    state = planned(done(grown(1), standalone(launch=launch(restart_policy="always", data_volumes=("db:/data",)))))
+    assert render_spec(state.containers[1], state).launch.restart_policy == "unless-stopped"
