@@ -22,6 +22,7 @@ from node.state.resources.volumes import MOVE_LABEL, why_old_stops_first
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data
+from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
 from node.state.service_kinds import runs_containers
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource
@@ -379,7 +380,8 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
     forced = "the upgrade is forced" if options.force_upgrade else ""
     is_unhashed = options.upgrade_unhashed and HASH not in old.launch.labels and "upgrade" in running.actions
     rebuilt = "its image has a new digest" if planned.name in options.new_builds else ""
-    renewed = rebuilt or forced or ("it has no hash" if is_unhashed else "")
+    confined = "it becomes internal, and loses NET_RAW" if is_internal_only(new) and not is_internal_only(old) else ""
+    renewed = rebuilt or forced or confined or ("it has no hash" if is_unhashed else "")
     upgrade = _changed(found, "upgrade") or (renewed if runs_containers(new) else "")
     # A user who may not change the service has no such actions at all, and still gets a plan.
     if upgrade and not options.is_atomic and "upgrade" not in running.actions and "update" in running.actions:

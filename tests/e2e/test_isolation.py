@@ -23,6 +23,7 @@ services:
   linked: {{{SERVER}, external_links: [closed/app]}}
 """,
 }
+NET_RAW = 1 << 13
 REACHES = {
     "closed_front": {"front", "app", "stranger", "linked"},
     "closed_app": {"front", "app", "db", "stranger", "linked"},
@@ -85,6 +86,9 @@ def test_only_networks_links_health_checks_and_published_ports_lead_into_an_isol
         fetch = ("timeout", "3", "wget", "-qO-", f"http://{cluster.lab.address(host)}:8471/")
         for name, is_open in (("outer_stranger_1", True), ("closed_db_1", False)):
             assert ("Welcome" in cluster.inside(pairs.hosts[name], name, *fetch, check=False).stdout) is is_open
+    for name, may_forge in (("closed_app_1", True), ("closed_db_1", False)):
+        bounding = cluster.inside(pairs.hosts[name], name, "grep", "CapBnd", "/proc/1/status").stdout.split()[1]
+        assert bool(int(bounding, 16) & NET_RAW) is may_forge
 
     lookup = cluster.lab.exec("h1", ["node", "dns", "lookup", "db.closed", "--from", "outer/linked"], check=False)
     assert (lookup.returncode, "stack closed is isolated" in lookup.stderr) == (1, True)

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, Host, Service, Stack, State
 from node.plan.host.overlay_model import gateway_of
-from node.state.rules.networks import NETWORKS_OF_LABEL, network_names
+from node.state.rules.networks import NETWORKS_OF_LABEL, is_internal_only, network_names
 from node.state.traffic.port_rules import port_rules
 from node.state.traffic.selectors import select
 
@@ -35,6 +35,16 @@ class HostIsolation:
 def has_isolated_stacks(state: State, environment_id: int) -> bool:
     own = (row for row in state.stacks.values() if row.environment_id == environment_id and row.removed is None)
     return any(row.is_isolated for row in own)
+
+
+def has_only_internal_networks(state: State, row: Container) -> bool:
+    """Return whether a container's service, or each service whose networks it joins, has only `internal` networks."""
+    if service := state.services.get(row.service_id or 0):
+        return is_internal_only(service)
+    stack, _, name = _joined_name(row).partition("/")
+    live = (each for each in state.services.values() if each.environment_id == row.environment_id and not each.removed)
+    named = (each for each in live if name in ("", each.name.lower()) and each.kind != "dnsService") if stack else ()
+    return {is_internal_only(each) for each in named if state.stacks[each.stack_id].name.lower() == stack} == {True}
 
 
 def plan_isolation(state: State, host: Host) -> HostIsolation:
@@ -114,8 +124,8 @@ class NetworkPolicy:
 
     def is_internal(self, address: str) -> bool:
         """Whether a container may connect only to its peers."""
-        own = [self._services[each].networks for each in self._members.services_with(address)]
-        return address in self.isolated and all(each and all(one.is_internal for one in each) for each in own)
+        own = [self._services[each] for each in self._members.services_with(address)]
+        return address in self.isolated and all(map(is_internal_only, own))
 
     def why_blocked(self, source: str, target: str) -> str | None:
         """Return why the container at `source` cannot connect to the address `target`, with advice, or None.

@@ -10,6 +10,7 @@ import msgspec
 
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, LaunchConfig, State
+from node.plan.host.isolation import has_only_internal_networks
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
 from node.state.resources.volumes import sources_of
@@ -87,6 +88,9 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     elif launch.restart_policy == "always" and any(sources_of(launch).values()):
         # After a reboot, `always` would revive a stopped writer: beside its successor, or on a fenced host.
         changed["restart_policy"] = "unless-stopped"
+    if has_only_internal_networks(state, container):
+        # Until its bridge port is bound, a forged sender address would get past the firewall. `cap_add` overrides this.
+        changed["cap_drop"] = (*launch.cap_drop, "NET_RAW")
     if runs_haproxy(container, state):
         changed |= _HAPROXY
     return msgspec.structs.replace(launch, **changed)

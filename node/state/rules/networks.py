@@ -26,6 +26,11 @@ def network_names(service: ServiceConfig, stack: str) -> set[str]:
     return {each.shared_name or f"{stack.lower()}_{each.name}" for each in service.networks or DEFAULT_NETWORKS}
 
 
+def is_internal_only(service: ServiceConfig) -> bool:
+    """Return whether a service has networks, and all of them are `internal`."""
+    return bool(service.networks) and all(each.is_internal for each in service.networks)
+
+
 def check_networks(networks: Sequence[ServiceNetwork]) -> None:
     """Raise RefusedError if a service has too many networks, or if their names are invalid or repeated."""
     if len(networks) > MAX_NETWORKS:

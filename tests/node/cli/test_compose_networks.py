@@ -47,8 +47,10 @@ def test_running_stack_is_isolated_only_when_told_and_keeps_its_containers(
     deploy: Deploy, compose: Compose, served: Served
 ) -> None:
     deploy(PLAIN)
-    before = {*served.replica.state.containers}
     deploy(APART)
+    before = {*served.replica.state.containers}
+    names = sorted(row.name for row in served.replica.state.containers.values())
+    assert names == ["shop_db_1", "shop_db_1", "shop_web_1"], "only the service that becomes internal is replaced"
     assert "its networks keep nothing apart" in compose("up -d").err
     assert [row.networks for row in served.replica.state.services.values()] == [(BACK, EDGE), (BACK,)]
     write(APART + ON)

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from node.commands import UpdateStack
+from node.model import ServiceNetwork
 from node.plan.host.spec import render_spec
 from tests.fakes.states import CLUSTER_ID, done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import planned, settled, shop
@@ -100,3 +101,11 @@ def test_port_53_is_opened_on_the_hosts_own_address(addresses: tuple[str, ...], 
 def test_docker_does_not_revive_a_stopped_writer() -> None:
     state = planned(done(grown(1), standalone(launch=launch(restart_policy="always", data_volumes=("db:/data",)))))
     assert render_spec(state.containers[1], state).launch.restart_policy == "unless-stopped"
+
+
+@pytest.mark.parametrize(("internal", "dropped"), [((), ()), ((True, False), ()), ((True, True), ("NET_RAW",))])
+def test_internal_container_cannot_forge_packets(internal: tuple[bool, ...], dropped: tuple[str, ...]) -> None:
+    networks = tuple(ServiceNetwork(name=f"n{at}", is_internal=each) for at, each in enumerate(internal))
+    state = planned(with_service(with_stack(grown(1)), scale=1, networks=networks))
+    state = planned(done(state, standalone(launch=launch(labels={"corral.networks_of": "shop/web"}))))
+    assert [render_spec(row, state).launch.cap_drop for row in state.containers.values()] == [dropped, dropped]
