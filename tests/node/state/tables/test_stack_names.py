@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from node.commands import CreateStack, UpdateStack
+from node.commands import CreateService, CreateStack, UpdateService, UpdateStack, UpgradeService
 from node.model import Refused
 from node.state.apply import apply
-from tests.fakes.states import done, found
+from tests.fakes.states import done, found, launch
 
 
 def create(name: str) -> CreateStack:
@@ -30,3 +30,17 @@ def test_usual_names_stay_free(name: str) -> None:
 def test_stack_from_level_4_can_still_be_changed() -> None:
     state = replace(done(found(feature_level=4), create("com")), feature_level=5)
     done(state, UpdateStack(id=1, name="com", description="old"))
+
+
+def test_stack_from_level_4_keeps_its_dns_names_and_gets_no_others() -> None:
+    web = CreateService(uuid="web", stack_id=1, name="web", launch=launch(net_alias=("www",)))
+    state = replace(done(done(found(feature_level=4), create("com")), web), feature_level=5)
+    done(state, UpgradeService(id=1, launch=replace(web.launch, user="nobody")))
+    for command in (
+        replace(web, uuid="other", name="example"),
+        UpdateService(id=1, name="Example"),
+        UpgradeService(id=1, launch=launch(net_alias=("example",))),
+    ):
+        result = apply(state, command, at=state.last_at).result
+        assert isinstance(result, Refused)
+        assert "example.com" in result.message
