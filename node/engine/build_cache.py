@@ -6,7 +6,6 @@ run privileged. Likewise, a key for one stack would get its code into other stac
 never overlap, and the cache is cleared before a build follows one whose scope has fewer or other rights.
 """
 
-from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -15,10 +14,12 @@ from typing import Any
 import trio
 
 from node.model.local_images import BuildOptions
-from node.ports import WriteBytes
+from node.ports import EngineError, WriteBytes
 from node.store.files import write_private
 
 POLL_INTERVAL = 0.2
+MAX_BLOCKING = 1800.0
+"""Seconds for which a confined build may keep a build of another scope waiting. Then it is cancelled."""
 _HOST, _ENVIRONMENT = "host", "environment"
 """The scopes of builds with and without host privileges. The scope of a key for one stack is `stack-ID`."""
 
@@ -29,35 +30,49 @@ class BuildCacheGuard:
     def __init__(self, marker: Path, clear: Callable[[], Awaitable[bool]]) -> None:
         """The file `marker` lists the confined scopes in the cache. `clear` prunes that, and says if it is empty."""
         self._marker, self._clear = marker, clear
-        self._running = Counter[str]()
-        """The number of running builds, by scope."""
+        self._running = dict[trio.CancelScope, str]()
+        """The scope of each running build."""
         self._queue = trio.StrictFIFOLock()
 
     @asynccontextmanager
     async def admit(self, say: WriteBytes, options: BuildOptions) -> AsyncIterator[bool]:
-        """Wait for a build's turn, and yield whether it may use the cache. `say` receives notes for the user."""
+        """Wait for a build's turn, and yield whether it may use the cache. `say` receives notes for the user.
+
+        Raises EngineError if the build is cancelled after MAX_BLOCKING.
+        """
         scope = f"stack-{options.stack_id}" if options.stack_id else _ENVIRONMENT if options.is_confined else _HOST
         if self._runs_other_than(scope) or self._queue.locked():
             await say(b"waiting for another build on this host\n")
         async with self._queue:
-            while self._runs_other_than(scope):
-                await trio.sleep(POLL_INTERVAL)
+            await self._wait_for_other_scopes(scope)
             trusted = {scope, _ENVIRONMENT} if options.is_confined else set()
             if must_clear := not self._cached_scopes() <= trusted:
                 await self.clear_if_tainted()
             if options.is_confined:
                 scopes = " ".join(sorted({scope, *self._cached_scopes()}))
                 await trio.to_thread.run_sync(write_private, self._marker, scopes.encode())
-            self._running[scope] += 1
+            self._running[build := trio.CancelScope()] = scope
         try:
-            if must_clear:
-                await say(b"building without the cache, which a build with fewer or other rights has used\n")
-            yield not must_clear
+            with build:
+                if must_clear:
+                    await say(b"building without the cache, which a build with fewer or other rights has used\n")
+                yield not must_clear
         finally:
-            self._running[scope] -= 1
+            del self._running[build]
+        if build.cancelled_caught:
+            why = f"it has kept another build on this host waiting for {MAX_BLOCKING / 60:.0f} minutes"
+            raise EngineError("failed", f"the build is cancelled, since {why}: try again, or build on another host")
+
+    async def _wait_for_other_scopes(self, scope: str) -> None:
+        deadline = trio.current_time() + MAX_BLOCKING
+        while self._runs_other_than(scope):
+            for build, other in self._running.items():
+                if other != _HOST and trio.current_time() >= deadline:
+                    build.cancel()
+            await trio.sleep(POLL_INTERVAL)
 
     def _runs_other_than(self, scope: str) -> bool:
-        return self._running.total() > self._running[scope]
+        return any(each != scope for each in self._running.values())
 
     def _cached_scopes(self) -> set[str]:
         return set(self._marker.read_text().split(" ")) if self._marker.exists() else set()
