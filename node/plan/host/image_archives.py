@@ -26,6 +26,7 @@ class Untagger:
         """Bytes still to pass on or skip without inspection."""
         self._passes = False
         self._long_size: int | None = None
+        self._manifests: set[str] = set()
 
     def feed(self, data: bytes) -> bytes:
         """Filter the next chunk and return the output; raise ValueError if this is not an archive of one image."""
@@ -70,6 +71,9 @@ class Untagger:
         if member.type == tarfile.XHDTYPE:  # A layer of 8 GiB or more has its size here.
             self._long_size = int(found[1]) if (found := _LONG_SIZE.search(content)) else None
             return b""
+        if member.name in self._manifests:
+            raise ValueError(f"the archive has {member.name} twice")
+        self._manifests.add(member.name)
         try:
             text = json.dumps(_without_tags(member.name, content[: member.size])).encode()
         except (ValueError, LookupError, TypeError, RecursionError):

@@ -346,3 +346,8 @@ def test_archive_loses_all_that_could_set_a_tag(step: int) -> None:
 def test_archive_of_anything_but_one_image_is_refused(manifest: bytes) -> None:
     with pytest.raises(ValueError, match="in the archive"):
         Untagger().feed(packed({"manifest.json": manifest}))
+
+
+def test_archive_cannot_keep_a_host_parsing_manifests() -> None:
+    with pytest.raises(ValueError, match="twice"):
+        Untagger().feed(2 * packed({"index.json": b'{"manifests": []}'}))
