@@ -171,6 +171,8 @@ class ActivateService(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     SUBMITTED_BY = "user"
 
     id: int
+    skips_ended_jobs: Annotated[bool, Since(5)] = False
+    """Whether jobs that had ended before the service was stopped stay ended, instead of running again."""
 
 
 class DeactivateService(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

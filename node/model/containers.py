@@ -88,7 +88,7 @@ class ContainerStatus(
 
 
 JobStop = Literal["", "by-hand", "after-end"]
-"""Why a job is stopped: by a user, or because an upgrade replaced it after it had completed."""
+"""Why a job is stopped: by a user, or after its end, by an upgrade or together with its service."""
 
 
 class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

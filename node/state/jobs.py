@@ -65,13 +65,15 @@ def is_finished_job(row: Container) -> bool:
 def kind_of_stop(service: Service, unit: Collection[Container], row: Container) -> JobStop:
     """Classify the stop of `row`, a container of `unit`, for its field `job_stop`.
 
-    The first match wins: empty if the whole service is stopped; `by-hand` if the unit has an unfinished job and no
-    upgrade is replacing `row`; `after-end` if `row` has already ended; otherwise empty.
+    The first match wins: `by-hand` if the service runs, the unit has an unfinished job and no upgrade is replacing
+    `row`; `after-end` if `row` has already ended; otherwise empty.
     """
-    if not STATE_TRAITS[service.state].runs:
-        return ""
     is_replaced = service.upgrade is not None and not service.upgrade.made(row.create_index)
-    if not is_replaced and any(is_job(each) and not has_ended(each) for each in unit):
+    if (
+        STATE_TRAITS[service.state].runs
+        and not is_replaced
+        and any(is_job(each) and not has_ended(each) for each in unit)
+    ):
         return "by-hand"
     return "after-end" if has_ended(row) else ""
 

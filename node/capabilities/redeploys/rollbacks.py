@@ -26,7 +26,7 @@ from node.model import (
     UsualPace,
 )
 from node.state.builds import is_current_version
-from node.state.jobs import has_ended
+from node.state.jobs import has_ended, runs_once
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
 from node.state.resources.volumes import anonymous_data, folder_keys, may_lose_data, overlapping_keys, sources_of
@@ -152,7 +152,7 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
             plan.changes += (*_restore_settings(view, row, released), *way)
             restored.append(released)
             if not STATE_TRAITS[row.state].runs and (only is None or row.id in view.stack.releases[-1].retired):
-                plan.changes.append(c.ActivateService(id=row.id))
+                plan.changes.append(c.ActivateService(id=row.id, skips_ended_jobs=True))
                 restarted.append(row)
     for row in added:
         runs_on = only is not None and _is_needed_by_data(view, row, restarted, plan.kept)
@@ -192,6 +192,14 @@ def is_completed_job(view: StackView, row: Service) -> bool:
     rows = [each for each in view.containers[row.id] if row.upgrade is None or not row.upgrade.made(each.create_index)]
     ended = (each for each in rows if (has_ended(each) if each.desired == "running" else each.job_stop == "after-end"))
     return 0 < len(rows) == sum(each.seen.exit_code == 0 for each in ended)
+
+
+def _is_awaited_job(view: StackView, row: Service) -> bool:
+    """Whether another service waits for this service to complete, which marks it as a job even if it has failed."""
+    awaited = (
+        name for each in view.services.values() for name, until in each.depends_on.items() if until == "completed"
+    )
+    return runs_once(row.launch) and row.name.lower() in map(str.lower, awaited)
 
 
 def _versions_since(view: StackView, row: Service, number: int | None) -> list[Service | LaunchVersion]:
@@ -276,7 +284,7 @@ def _restore_version(view: StackView, row: Service, released: ReleasedService) -
         return f"would start without its data in {lost}"
     if is_kept:
         return [c.RollBackUpgrade(id=row.id)]
-    if row.launch_number == released.version or is_completed_job(view, row):
+    if row.launch_number == released.version or is_completed_job(view, row) or _is_awaited_job(view, row):
         return []
     if version is None or (released.images and version.launch.image not in released.images):
         return "no longer has that version in its history"

@@ -390,7 +390,10 @@ def _job_stop(txn: Txn, unit: Collection[Container], row: Container, desired: st
     """Return the new `job_stop` of `row`.  A stop that a replacement waits for is the planner's, not a user's."""
     if desired != "stopped" or row.service_id is None:
         return ""
-    kind = row.job_stop if row.desired == "stopped" else kind_of_stop(txn.table(Service)[row.service_id], unit, row)
+    service = txn.table(Service)[row.service_id]
+    if txn.feature_level < 5 and row.desired != "stopped" and not STATE_TRAITS[service.state].runs:
+        return ""
+    kind = row.job_stop if row.desired == "stopped" else kind_of_stop(service, unit, row)
     awaited = (each.waits_for for each in txn.allocations.by_service[row.service_id].values())
     return "" if kind == "by-hand" and not {part.id for part in unit}.isdisjoint(awaited) else kind
 

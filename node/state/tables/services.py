@@ -354,7 +354,11 @@ def _release_jobs(txn: Txn, service: Service) -> None:
 
 @handles(ActivateService)
 def activate_service(txn: Txn, command: ActivateService) -> Done:
-    return transition_service(txn, changeable_service(txn, command.id), "activate")
+    row = changeable_service(txn, command.id)
+    done = transition_service(txn, row, "activate")
+    if txn.feature_level >= 5 and not command.skips_ended_jobs:
+        _release_jobs(txn, row)
+    return done
 
 
 @handles(DeactivateService)

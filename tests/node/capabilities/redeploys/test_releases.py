@@ -374,3 +374,45 @@ async def test_new_job_that_fails_after_its_release_is_a_problem(autojump_clock:
         state, view, now = shop.replica.state, LocalView(node=node_id(1)), shop.replica.now
         found = problems_of_services(state, view, await in_slices(take_census(state, view, now)), {}, now)
         assert [each.kind for each in found if each] == ["job-failed"]
+
+
+def count_starts(shop: Shop, number: int) -> int:
+    return sum(row.seen.starts for row in shop.replica.state.containers.values() if row.build == build(number))
+
+
+async def stop(shop: Shop, name: str) -> None:
+    shop.replica.apply(c.DeactivateService(id=shop.service(name).id))
+    await trio.sleep(5)
+
+
+@pytest.mark.parametrize("stopped_by", ["release", "rollback", "user"])
+async def test_rollback_does_not_rerun_a_stopped_job_but_a_user_can(autojump_clock: MockClock, stopped_by: str) -> None:
+    async with opened() as shop:
+        shop.faults["migrate"] = {"status": "exited", "exit_code": 0}
+        good = await deploy(shop, start := create(shop, "migrate", 5, labels=ONCE))
+        if stopped_by == "release":
+            await deploy(shop, upgrade(shop, "app", BROKEN), retired=(start.id,))
+        else:
+            await (roll_back(shop) if stopped_by == "rollback" else stop(shop, "migrate"))
+            await roll_back(shop, number=good.number)
+            assert not problems(shop)
+        assert (count_starts(shop, 5), shop.service("migrate").state) == (1, "active")
+        await stop(shop, "migrate")
+        await deploy(shop, start)
+        assert count_starts(shop, 5) == 2
+
+
+async def test_retired_server_without_restarts_returns_after_a_failure(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "db", 100, labels=ONCE))
+        await deploy(shop, upgrade(shop, "app", BROKEN), retired=(1,))
+        assert shop.runs("db", 100)
+
+
+async def test_rollback_does_not_create_an_awaited_job_again(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        shop.faults = {"db": {"status": "exited", "exit_code": 0}, "new": {"status": "exited", "exit_code": 3}}
+        await deploy(shop, upgrade(shop, "db", 5, labels=ONCE), c.UpdateService(id=2, depends_on={"db": "completed"}))
+        await stop(shop, "db")
+        release = await deploy(shop, upgrade(shop, "db", 6, labels=ONCE, user="new"), c.ActivateService(id=1))
+        assert (release.state, shop.service("db").builds) == ("failed", {"db": build(6)})
