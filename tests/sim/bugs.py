@@ -1641,7 +1641,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "rollback overlooks the images of other services on a volume",
         "node.capabilities.redeploys.rollbacks",
-        "{} if downgrades else _writes_since(view, target)",
+        "{} if downgrades else foreign | _writes_since(view, target)",
         "{}",
         SERVICES,
     ),

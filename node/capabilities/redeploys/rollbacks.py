@@ -135,7 +135,10 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
     """
     plan, wanted = RollbackPlan(), {each.id: each for each in target.services}
     added, restored, restarted = list[Service](), list[ReleasedService](), list[Service]()
-    later_writes = _index_by_source({} if downgrades else _writes_since(view, target))
+    # An automatic rollback restores only what ran until the next release began.
+    ends = (each.began for each in view.stack.releases if only is not None and each.number > target.number)
+    foreign = _foreign_writes_since(view, next(ends, target.progressed_at))
+    later_writes = _index_by_source({} if downgrades else foreign | _writes_since(view, target))
     for service_id in sorted(wanted.keys() | view.services.keys() if only is None else only):
         row, released = view.services.get(service_id), wanted.get(service_id)
         if row is None:
@@ -246,6 +249,15 @@ def _writes_since(view: StackView, target: Release) -> dict[DataUse, str]:
     removed = later - view.services.keys()
     left = (name for host in view.state.hosts.values() for name, user in host.volumes if user in removed)
     return found | {DataUse(name, ""): "a removed service" for name in left}
+
+
+def _foreign_writes_since(view: StackView, at: int) -> dict[DataUse, str]:
+    """Return the uses of data by the services of other stacks that were started, upgraded or stopped after `at`."""
+    rows = (row for row in view.state.services.values() if row.environment_id == view.stack.environment_id)
+    versions = list[Service | LaunchVersion]()
+    for row in (row for row in rows if row.stack_id != view.stack.id and (row.since or 0) > at):
+        versions += (row, *(each for each in row.launch_history if (each.until or 0) > at))
+    return {use: "another stack" for each in versions for use in _writes_of(each)}
 
 
 def _index_by_source(uses: Mapping[DataUse, str]) -> DataUsers:

@@ -416,3 +416,38 @@ async def test_rollback_does_not_create_an_awaited_job_again(autojump_clock: Moc
         await stop(shop, "db")
         release = await deploy(shop, upgrade(shop, "db", 6, labels=ONCE, user="new"), c.ActivateService(id=1))
         assert (release.state, shop.service("db").builds) == ("failed", {"db": build(6)})
+
+
+async def start_in_other_stack(shop: Shop, mount: str) -> None:
+    await shop.client.make(f"{SCOPE}/environments", {"name": "other"})
+    shop.tags["pg"], wanted = 101, launch(image_uuid="docker:pg", data_volumes=(mount,))
+    shop.replica.apply(c.CreateService(uuid="pg", stack_id=2, name="pg", launch=wanted, start_on_create=True))
+    await trio.sleep(5)
+
+
+@pytest.mark.parametrize(("mount", "asks"), [(DATA[0], True), ("rows:/data:ro", False), ("other:/data", False)])
+async def test_rollback_asks_about_data_that_another_stack_has_taken_over(
+    autojump_clock: MockClock, mount: str, asks: bool
+) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
+        await deploy(shop, upgrade(shop, "app", 2))
+        await stop(shop, "db")
+        await start_in_other_stack(shop, mount)
+        answer = await roll_back(shop)
+        assert (answer.body.get("fieldName") == "downgrade", not shop.running("db")) == (asks, asks)
+
+
+@pytest.mark.parametrize("has_shared", [False, True])
+async def test_retired_service_returns_only_to_writers_of_other_stacks_that_it_has_run_beside(
+    autojump_clock: MockClock, has_shared: bool
+) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
+        if has_shared:
+            await start_in_other_stack(shop, DATA[0])
+        begin(shop, upgrade(shop, "app", 2, labels=NOWHERE), retired=(1,))
+        if not has_shared:
+            await start_in_other_stack(shop, DATA[0])
+        await outcome(shop)
+        assert bool(shop.running("db")) == has_shared
