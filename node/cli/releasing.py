@@ -55,6 +55,8 @@ def follow_release(session: ApiSession, stack: Json, key: str) -> Json:
         what = f"release {release['number']} of {name} {outcome}"
         advice = f"remove the cause and deploy again; `node stack releases {name}` shows the history"
         raise CliError(what, clean(release["message"]), advice, log=tuple(map(clean, release["log"] or ())))
+    if release["message"]:
+        session.note(f"warning: {clean(release['message'])}")
     return release
 
 

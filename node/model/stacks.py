@@ -75,7 +75,7 @@ class Release(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields=
     restores: int = 0
     """The number of the release to which a user has rolled back with this one; 0 for a new deployment."""
     message: str = ""
-    """Why it has not succeeded."""
+    """Why the release has not succeeded, or a warning about a release that has."""
     log: tuple[str, ...] = ()
     """The last output of the container that made it fail."""
 

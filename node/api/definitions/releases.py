@@ -167,7 +167,7 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
 
 _SUMMARY_FIELDS = {
     "key": define("string", NULLABLE, description="null if it only records changes that were made without a release"),
-    "message": define("string", NULLABLE, description="why it has not succeeded"),
+    "message": define("string", NULLABLE, description="why it has not succeeded, or a warning if it has"),
     "number": define("int"),
     "state": define("enum", options=get_args(ReleaseState)),
 }

@@ -113,7 +113,7 @@ def _outcome_in(release: Release, row: Service) -> RedeployMove | None:
         return outcome(row, "unchanged")
     if release.is_open or row.state == "finishing-upgrade":
         return None
-    return outcome(row, "upgraded") if release.state == "succeeded" else outcome(row, "failed", release.message)
+    return outcome(row, "upgraded" if release.state == "succeeded" else "failed", release.message)
 
 
 def outcome(row: Service, status: RedeployStatus, message: str = "") -> RedeployMove:

@@ -14,6 +14,8 @@ from node.capabilities.redeploys.rollbacks import StackView, is_completed_job, m
 from node.model import STEADY_MS, Container, Release, Service
 from node.state.builds import is_current_version
 from node.state.jobs import has_ended, is_job
+from node.state.launch_history import version_numbered
+from node.state.resources.volumes import MOVE_LABEL, anonymous_data
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import is_container_failing, is_container_ready, is_still_initializing, unhealthy_reason
@@ -58,11 +60,28 @@ def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | N
     waiting = [row for row in watched if not _serves(view, row, now) or _is_withdrawn(row, release)]
     if not waiting:
         removals = (c.RemoveService(id=each) for each in release.retired if each in view.services)
-        return ReleaseStep(replace(step, state="succeeded", changes=(*confirmations, *removals)))
+        warning = _describe_old_files(view, watched)
+        return ReleaseStep(replace(step, state="succeeded", message=warning, changes=(*confirmations, *removals)))
     if (ready := sum(is_container_ready(each) for row in watched for each in view.present(row))) > release.ready:
         return ReleaseStep(replace(step, ready=ready))
     failure = _find_broken_container(view, release, waiting, now) or _find_stuck_service(view, release, waiting, now)
     return failure and ReleaseStep(_roll_back(view, release, replace(step, message=failure.why)), failure.culprit)
+
+
+def _describe_old_files(view: StackView, services: Sequence[Service]) -> str:
+    """Name the anonymous volumes that hide the files of a new image, so that old code may still serve; else empty."""
+    renewed = (each for each in services if _has_new_image(view, each))
+    found = {f"{path} of {each.name}" for each in renewed for row in view.present(each) for path in anonymous_data(row)}
+    volumes = ", ".join(sorted(found))
+    advice = f"if it holds code, and the service has no data, set the label {MOVE_LABEL}=always"
+    return volumes and f"VOLUME {volumes} counts as data, so it keeps its files and has none of the new image: {advice}"
+
+
+def _has_new_image(view: StackView, row: Service) -> bool:
+    """Whether a service has other images than in its last good release or, without one, in its previous version."""
+    good = (one.version for each in view.stack.good_releases for one in each.services if one.id == row.id)
+    before = version_numbered(row, next(good, -1)) or next(reversed(row.launch_history), None)
+    return before is not None and before.builds != row.builds
 
 
 def _find_intervention(view: StackView, release: Release) -> str | None:

@@ -5,8 +5,9 @@ import subprocess
 
 from msgspec.structs import replace
 
-from node.commands import UpgradeService
+from node.commands import Observation, ReportContainers, UpgradeService
 from tests.fakes.sealed import give_key
+from tests.fakes.states import LOADED
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, services, states, write
@@ -108,3 +109,14 @@ def test_up_keeps_the_valid_hosts_that_another_client_has_set(compose: Compose, 
     served.do(served.replica.apply, UpgradeService(id=row.id, launch=replace(row.launch, valid_host_ids=(1,))))
     deploy(compose, "image: b")
     assert services(served)["web"].launch.valid_host_ids == (1,)
+
+
+def test_up_warns_when_a_volume_hides_the_files_of_a_new_image(compose: Compose, served: Served) -> None:
+    deploy(compose, "image: a")
+    state = served.replica.state
+    (row,) = state.containers.values()
+    written = Observation(
+        container_id=row.id, seen=replace(row.seen, build=LOADED, anonymous_volumes={"/app": "f" * 64})
+    )
+    served.do(served.replica.apply, ReportContainers(node=state.hosts[row.host_id or 0].node, observations=(written,)))
+    assert "warning: VOLUME /app of web counts as data" in str(deploy(compose, "image: b"))

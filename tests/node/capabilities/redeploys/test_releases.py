@@ -451,3 +451,19 @@ async def test_retired_service_returns_only_to_writers_of_other_stacks_that_it_h
             await start_in_other_stack(shop, DATA[0])
         await outcome(shop)
         assert bool(shop.running("db")) == has_shared
+
+
+@pytest.mark.parametrize("labels", [{}, {"corral.move": "always"}])
+async def test_webhook_and_release_say_when_a_volume_hides_the_files_of_a_new_image(
+    autojump_clock: MockClock, labels: dict[str, str]
+) -> None:
+    async with opened() as shop:
+        shop.faults["db"] = {"anonymous_volumes": {"/app": "f" * 64}}
+        assert not (await deploy(shop, upgrade(shop, "db", 100, labels=labels))).message
+        shop.tags["db"] = 101
+        answer, release = await shop.call(), await outcome(shop)
+        assert (answer.status, release.state) == (200, "succeeded")
+        for text in (answer.body, release.message, problems(shop)):
+            assert ("VOLUME /app of db" in str(text)) == (not labels)
+        await deploy(shop, upgrade(shop, "db", 101, labels={"corral.move": "always"}))
+        assert not problems(shop)

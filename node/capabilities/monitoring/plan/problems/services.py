@@ -152,7 +152,7 @@ def problems_of_services(
 
 
 def problems_of_releases(state: State) -> Iterator[Problem | None]:
-    """Yield a problem for each stack whose latest release or redeploy has failed; at None the caller may pause."""
+    """Yield the failures and warnings of each stack's latest release or redeploy; at None the caller may pause."""
     for stack in (each for each in state.stacks.values() if each.releases or each.redeploy):
         failure = _last_failure(stack) if stack.state == "active" else None
         yield failure and Problem(
@@ -165,6 +165,17 @@ def problems_of_releases(state: State) -> Iterator[Problem | None]:
             since=failure[1],
             advice=f"see `node stack releases {stack.name}`, and deploy again{_way_back(stack)}",
         )
+        if stack.state == "active" and (good := stack.good_releases) and good[0].message:
+            yield Problem(
+                key=f"old-files-{stack.id}",
+                kind="old-files",
+                severity="notice",
+                environment_id=stack.environment_id,
+                subject=ProblemSubject("environment", stack.id, stack.name),
+                what=f"release {good[0].number} of {stack.name} may serve old code: {good[0].message}",
+                since=good[0].progressed_at,
+                advice=f"see `node stack releases {stack.name} {good[0].number}`",
+            )
 
 
 def _way_back(stack: Stack) -> str:
