@@ -72,16 +72,29 @@ _EDGE = """\
     http-request set-header X-Forwarded-For %[src]"""
 """Strips forwarding headers sent by clients: applications trust them, and some read `_` as `-`."""
 _DELIVER_ONCE = """\
-.if version_atleast(3.2)
     acl may_repeat method GET HEAD OPTIONS
     acl may_repeat req.hdr(upgrade) -m found
+.if version_atleast(3.2)
     http-request set-bc-tos 0 unless may_repeat
     http-request set-header Connection close unless may_repeat
 .endif"""
-"""Gives each request with side effects a new connection to its target, so that a missing response becomes a 502.
+"""Gives each request with side effects a new connection to its target, also where `_RELAY` cannot be used.
 
-If a reused connection closes, HAProxy tells the client to send the request again. Setting the type of service, even to
-its default, selects a separate pool of connections, and `close` keeps that pool empty. HAProxy 2.6 has no such remedy.
+Setting the type of service, even to its default, selects a separate pool of connections, and `close` keeps it empty.
+"""
+_RELAY = """\
+backend to_relay_{port}
+    mode http
+    option http-server-close
+    server relay abns@corral-relay-{port} send-proxy-v2 no-ssl no-check
+frontend relay_{port}
+    mode http
+    option http-server-close
+    bind abns@corral-relay-{port} accept-proxy"""
+"""Passes a request through HAProxy a second time, on a new connection, so that a missing response becomes a 502.
+
+HAProxy drops the client's connection or stream without a response if a reused connection fails, or after `shutdown
+sessions`. Clients then send the request again. With the relay, the client that is dropped is HAProxy itself.
 """
 _CHALLENGE = (
     '    http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{}"'
@@ -160,6 +173,11 @@ def _frontend(
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
         yield f"    http-request set-header X-Forwarded-Port {listener.port}"
         yield _DELIVER_ONCE
+    # At a low limit, clients would take all connections and wait for the relay. A stopping process has closed it.
+    if listener.is_http and "maxconn" not in layout.custom_global:
+        detour = f"    use_backend to_relay_{listener.port} unless may_repeat || {{ stopping }}"
+        yield from _routing(listener.routes, maps, detour)
+        yield _RELAY.format(port=listener.port)
     yield from _routing(listener.routes, maps)
 
 
@@ -176,8 +194,11 @@ def _add_file(maps: dict[str, str], lines: Sequence[str], kind: str) -> str:
     return name
 
 
-def _routing(routes: Sequence[HostRoute], maps: dict[str, str]) -> Iterator[str]:
-    """Yield the lines that choose a backend; consecutive routes with exact host names share one map lookup."""
+def _routing(routes: Sequence[HostRoute], maps: dict[str, str], *overrides: str) -> Iterator[str]:
+    """Yield the lines that choose a backend; consecutive routes with exact host names share one map lookup.
+
+    `overrides` are `use_backend` lines that take precedence over the routes.
+    """
     chosen = list(takewhile(lambda route: route.hostname or route.path, routes))
     has_paths = any(route.path for route in chosen)
     if has_paths:
@@ -191,7 +212,7 @@ def _routing(routes: Sequence[HostRoute], maps: dict[str, str]) -> Iterator[str]
         found, lookup = f"txn.backend{len(choices)}", "concat(,txn.path),map_beg" if has_paths else "map_str"
         yield f"    http-request set-var({found}) {_HOST},{lookup}({file})"
         choices.append(f"    use_backend %[var({found})] if {{ var({found}) -m found }}")
-    yield from choices
+    yield from (*overrides, *choices)
     if len(chosen) < len(routes):
         yield f"    default_backend {routes[len(chosen)].backend}"
 

@@ -349,9 +349,11 @@ async def test_request_that_waits_for_a_lost_host_is_not_left_hanging() -> None:
         assert await rig.all_who() == {B}
 
 
-@pytest.fixture(scope="module")
-def current_haproxy() -> str:
-    """HAProxy 3.2 or later, as in the default image; the machine's may be older."""
+@pytest.fixture(scope="module", params=["installed", pytest.param("current", marks=pytest.mark.tier(4))])
+def program(request: pytest.FixtureRequest) -> str:
+    """The machine's HAProxy, which may be old, and HAProxy 3.2 or later, as in the default image."""
+    if request.param == "installed":
+        return PROGRAM
     libraries = ("libssl3t64", "libcrypt1", "liblua5.4-0", "libpcre2-8-0", "libjemalloc2", "libzstd1")
     return str(fetch_with_libraries("sid", "usr/sbin/haproxy", ("haproxy", *libraries)))
 
@@ -368,19 +370,43 @@ async def post_on_used_connection(rig: Rig, protocol: str, path: str) -> list[st
     return done.stdout.decode().split()
 
 
-@pytest.mark.tier(4)
 @pytest.mark.parametrize("protocol", ["--http2", "--http1.1"])
-async def test_post_is_delivered_once_when_its_target_ends_without_a_response(
-    protocol: str, current_haproxy: str
-) -> None:
-    async with rigged(current_haproxy) as rig:
+async def test_post_is_delivered_once_when_its_target_ends_without_a_response(protocol: str, program: str) -> None:
+    async with rigged(program) as rig:
         await rig.start(with_domains(rig, "a.test"))
         assert await post_on_used_connection(rig, protocol, "/crash") == ["200/1", "200/0", "502/0"]
         assert rig.crashes == 1
 
 
-async def test_no_request_fails_while_targets_and_rules_change() -> None:
-    async with rigged() as rig:
+@pytest.mark.parametrize("protocol", ["--http2", "--http1.1"])
+async def test_post_is_delivered_once_when_the_host_of_its_target_is_lost(protocol: str, program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(state := with_domains(rig, "a.test"))
+        both = replace(state, containers=state.containers | serving(state, 1, A, B).containers)
+
+        async def lose() -> None:
+            while not rig.waiting:
+                await trio.sleep(0.01)
+            while True:
+                await rig.follow(changed(both, 101, host_id=2), node_id(2))
+                await trio.sleep(0.1)
+
+        rig.nursery.start_soon(lose)
+        assert await post_on_used_connection(rig, protocol, "/slow") == ["200/1", "200/0", "502/0"]
+
+
+@pytest.mark.parametrize("limit", ["", "maxconn 1"])
+async def test_post_is_forwarded_and_counted_once_at_any_connection_limit(program: str, limit: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(balancing(serving(EMPTY, 1, A), rig.rule(), custom_global=limit))
+        argv = ["curl", "-s", "--noproxy", "*", "--interface", C, "-d", "", f"http://127.0.0.1:{rig.ports[80]}"]
+        head = (await trio.run_process(argv, capture_stdout=True)).stdout.decode().splitlines()
+        assert [each for each in head if "forwarded-for" in each] == [f"x-forwarded-for: {C}"]
+        assert (await rig.haproxy.status()).requests == 1
+
+
+async def test_no_request_fails_while_targets_and_rules_change(program: str) -> None:
+    async with rigged(program) as rig:
         await rig.start(balancing(serving(EMPTY, 1, A), rig.rule()))
         answers: list[bytes] = []
 

@@ -136,7 +136,7 @@ def test_no_text_of_a_user_is_more_than_a_word(text: str) -> None:
 
 def test_many_host_names_cost_one_rule() -> None:
     config = rendered(balancing(TWO, *(rule(hostname=f"site{number}.example") for number in range(500))))
-    assert config.text.count("use_backend") == 1
+    assert [each.count("use_backend") for each in config.text.split("\nfrontend ")[2:]] == [2, 1], "port and relay"
 
 
 def test_targets_are_the_containers_that_dns_would_name() -> None:
