@@ -61,6 +61,8 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     The old container keeps running until the new container has settled.
     """
     why: str
+    keeps_primary: Annotated[bool, Since(5)] = False
+    """Whether to create only the sidekicks in `Upgrade.only_sidekicks`, beside the slot's present primary."""
 
 
 class MoveContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -107,6 +109,8 @@ class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """Whether to kill the container immediately, even if it is already being stopped."""
     ends_wait: Annotated[bool, Since(5)] = False
     """Whether to clear `Container.waits_for`, so that the container may start."""
+    attaches: Annotated[bool, Since(5)] = False
+    """Whether to return a detached sidekick to its primary instead (node.state.sidekick_upgrades)."""
 
 
 class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -38,6 +38,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """Whether the user accepts that the new containers lack volumes or folders that the old ones write to."""
     skip_dependencies: tuple[str, ...] = ()
     """Names in `depends_on` that this upgrade does not wait for."""
+    keeps_primary: Annotated[bool, Since(5)] = False
+    """Whether to replace only `sidekicks` and the containers that use their volumes or network."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -79,7 +79,11 @@ def check_slots(state: State) -> None:
 
 
 def check_units(state: State) -> None:
-    """A container that is to stay has all its sidekicks beside it, and no sidekick stays without it."""
+    """A container that is to stay has all its sidekicks beside it, and no sidekick stays without it.
+
+    The exception is a unit that an upgrade has detached, which is not named after any container.
+    """
+    uuids = {row.uuid for row in state.containers.values()}
     units: dict[str, list[Container]] = {}
     for row in state.containers.values():
         if row.service_id is not None and row.removed is None and row.desired != "removed":
@@ -87,7 +91,11 @@ def check_units(state: State) -> None:
     for unit, rows in units.items():
         assert len({(row.host_id, row.number, row.create_index) for row in rows}) == 1, f"unit split: {unit}"
         names = sorted(each.name for each in state.services[rows[0].service_id or 0].sidekicks)
-        assert sorted(row.sidekick for row in rows) == ["", *names], f"unit incomplete: {unit}"
+        parts = sorted(row.sidekick for row in rows)
+        if unit in uuids:
+            assert parts == ["", *names], f"unit incomplete: {unit}"
+        else:
+            assert parts == sorted({*parts} & {*names}), f"detached unit has other parts than sidekicks: {unit}"
 
 
 def _check_hosts(state: State) -> None:

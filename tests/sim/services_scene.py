@@ -125,6 +125,7 @@ class ServicesStory:
         acts += [self._sicken] * 2 if self.service.launch.health_check else []
         # Containers that move by themselves would break the promises of later acts.
         chosen = [self._lose_host] if self.kind == "balanced" else [*self.rng.choices(acts, k=ACTS), self._last_act]
+        chosen[:0] = [self._upgrade_sidekick] * 2 if self.service.sidekicks and self.kind != "balanced" else []
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
         chosen += [self._release_without_host] if self.kind == "global" else []
         for act in chosen:
@@ -194,6 +195,36 @@ class ServicesStory:
         self._ask(c.RollBackUpgrade(id=1))
         await self._rest()
         self._require_image(before)
+
+    async def _upgrade_sidekick(self) -> None:
+        """Only the sidekick is replaced: the primaries run on through a cancel, a finish and a rollback."""
+        service, rng = self.service, self.rng
+        (old,), starts = service.sidekicks, {row.id: row.seen.starts for row in self._units()}
+        image = rng.choice([*(each for each in IMAGES if each != old.launch.image), "web:missing"])
+        new = replace(old, launch=replace(old.launch, image_uuid=f"docker:{image}"))
+        self._begin(self.scale, self.scale, keeps=True)
+        start_first = rng.random() < 0.5 and not service.retain_ip and not service.launch.ports
+        self._promise.overlaps = start_first and self.kind not in WRITING
+        upgrade = c.UpgradeService(id=1, launch=service.launch, sidekicks=(new,), builds=service.builds)
+        self._ask(replace(upgrade, keeps_primary=True, start_first=start_first, batch_size=rng.randint(1, 2)))
+        await self._wait(rng.randint(0, 20))
+        if image == "web:missing" and not self._storm_until:
+            crashed = min(self._units(), key=lambda row: row.number or 0)
+            self._promise.harmed.add(_slot(crashed))
+            self.world.machines[(crashed.host_id or 0) - 1].engine.exit(crashed.seen.external_id or "", 1)
+            await self._until(lambda: _slot(crashed) in self._serving(), "an old sidekick keeps its primary down")
+        if image != "web:missing" and rng.random() < 0.4 and self.world.ask(c.CancelUpgrade(id=1)):
+            await self._until_state("canceled-upgrade")
+            self._ask(c.ContinueUpgrade(id=1))
+        if finishes := image != "web:missing" and rng.random() < 0.5:
+            await self._until_state("upgraded")
+            self._promise.kept = [row for row in self._promise.kept if not row.sidekick]
+        self._ask(c.FinishUpgrade(id=1) if finishes else c.RollBackUpgrade(id=1))
+        await self._rest()
+        wanted = (new if finishes else old).launch
+        self._require(all(row.launch == wanted for row in self.world.rows() if row.sidekick), "a sidekick is wrong")
+        for row in self._unharmed(self._units()):
+            self._require(row.seen.starts == starts.get(row.id), f"{row.name} has restarted")
 
     async def _fail_to_upgrade(self) -> None:
         """An image that does not exist stops the upgrade at its first batch, with the reason, and costs nothing."""

@@ -41,7 +41,7 @@ class Versions:
             self._count += 1
             self._before[command.id] = {launch: self._upgrades.get(launch, 0)}
             self._upgrades[launch] = self._count
-        elif isinstance(command, RollBackUpgrade | RollBackFailedUpgrade):
+        elif isinstance(command, RollBackUpgrade | RollBackFailedUpgrade) and state.services[command.id].upgrade:
             self._upgrades |= self._before.pop(command.id, {})
         elif isinstance(command, AddContainer):
             launch = _launch_of(state, command.service_id)

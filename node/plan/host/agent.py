@@ -46,6 +46,7 @@ from node.plan.host.shared_namespaces import (
     shared_namespaces_of,
     with_shared_namespaces,
 )
+from node.plan.host.slots import Slots
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
 from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
@@ -174,7 +175,7 @@ def host_steps(
     yield
     known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
-    slots, twins = _Slots(state, running), Twins(state, known, running, now)
+    slots, twins = Slots(state, running), Twins(state, known, running, now)
     sharing = shared_namespaces_of(rows, known)
     yield
     actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), _StopDelays(state), HostSecrets(state, host)
@@ -444,32 +445,6 @@ def _leftovers(rows: dict[str, Container], known: Collection[str], strays: Itera
     """
     yield from (uuid for uuid in known if rows[uuid].removed is not None and rows[uuid].seen.status != "gone")
     yield from (one.external_id for one in strays)
-
-
-class _Slots:
-    """Keeps the old and the new container of a slot from running at once: they may share an address, ports and data."""
-
-    def __init__(self, state: State, rows: Iterable[Container]) -> None:
-        """`rows` run, or may start with a step that is under way."""
-        self._state = state
-        self._units: dict[tuple[int | None, int | None], set[str]] = {}
-        for row in rows:
-            self._give(row)
-
-    def note(self, row: Container, taken: AnyAction | None) -> None:
-        """A step of this plan may start a container as well."""
-        if isinstance(taken, Launch):
-            self._give(row)
-
-    def _give(self, row: Container) -> None:
-        self._units.setdefault((row.service_id, row.number), set()).add(row.deployment_unit)
-
-    def holds_back(self, row: Container) -> bool:
-        """Whether a container must not start yet, because another unit has its slot."""
-        if row.service_id is None or self._units.get((row.service_id, row.number), set()) <= {row.deployment_unit}:
-            return False
-        upgrade = self._state.services[row.service_id].upgrade
-        return upgrade is None or not upgrade.start_first
 
 
 def _may_be_running(there: EngineContainer | None, attempt: Attempt) -> bool:

@@ -66,6 +66,7 @@ from node.state.rules.configs import (
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
 from node.state.service_states import STATE_TRAITS
+from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
 from node.state.tables.health import container_health, readiness_port, with_healthy_run
@@ -164,15 +165,31 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         replaces=command.replaces,
         ready_port=readiness_port(stack, service),
     )
-    txn.put(row)
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
-    _add_sidekicks(txn, command, row, predecessors)
+    if command.keeps_primary:
+        return _renew_sidekicks(txn, command, row, predecessors)
+    txn.put(row)
+    _add_sidekicks(txn, command, row, predecessors, {"": row})
     for old in sorted(predecessors, key=lambda each: each.id):
         _hold_successor(txn, service, old, row)
     if predecessors or txn.table(Host)[command.placement.host_id].anonymous_volumes:
         for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
             _inherit_anonymous_volumes(txn, part, slot_number(service.launch, part.number), predecessors)
     return Done("container", row.id)
+
+
+def _renew_sidekicks(txn: Txn, command: AddContainer, template: Container, unit: tuple[Container, ...]) -> Done:
+    """Give `unit` the new sidekicks of an upgrade. `template` is the primary that a whole new unit would have."""
+    service = txn.table(Service)[command.service_id]
+    if service.upgrade is None or not may_keep_primary(service, unit):
+        raise RefusedError("Conflict", f"slot {command.number} of service {service.name} cannot keep its primary")
+    kept = {row.sidekick: row for row in unit if row.sidekick not in service.upgrade.only_sidekicks}
+    _add_sidekicks(txn, command, template, unit, kept)
+    added = sorted(txn.allocations.sidekicks[template.deployment_unit])
+    for each in added:
+        _inherit_anonymous_volumes(txn, txn.table(Container)[each], slot_number(service.launch, command.number), unit)
+    attach_sidekicks(txn, txn.table(Container)[added[0]])
+    return Done("container", added[0])
 
 
 def _hold_successor(txn: Txn, service: Service, old: Container, new: Container) -> None:
@@ -206,15 +223,23 @@ def address_donors(service: Service, predecessors: Iterable[Container]) -> tuple
     return tuple(row for row in predecessors if not row.sidekick)
 
 
-def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predecessors: tuple[Container, ...]) -> None:
-    """Create the sidekick containers on the host of their primary."""
-    unit = {"": primary}
+def _add_sidekicks(
+    txn: Txn,
+    command: AddContainer,
+    primary: Container,
+    predecessors: tuple[Container, ...],
+    existing: dict[str, Container],
+) -> None:
+    """Create the sidekick containers on the host of their primary, except those whose names are in `existing`."""
+    unit = dict(existing)
     service = txn.table(Service)[command.service_id]
     stack, seats = txn.table(Stack)[service.stack_id], command.placement.sidekicks
     if not len(command.sidekicks) == len(seats) == len(service.sidekicks):
         message = f"service {service.name} has {len(service.sidekicks)} sidekicks, got {len(command.sidekicks)}"
         raise RefusedError("Conflict", message)
     for sidekick, uuid, seat in zip(service.sidekicks, command.sidekicks, seats, strict=True):
+        if sidekick.name in existing:
+            continue
         _check_unused(txn, uuid)
         placement = Placement(host_id=command.placement.host_id, address=seat.address, ports=seat.ports)
         with txn.allocations.lending_ports(predecessors):
@@ -372,6 +397,9 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
     row = live_container(txn, command.id)
     if row.desired == "removed" and command.desired != "removed":
         raise RefusedError("Conflict", f"container {row.title} is being removed")
+    if command.attaches and row.sidekick:
+        attach_sidekicks(txn, row)
+        return Done("container", row.id)
     unit = txn.allocations.unit_of(row)
     for each in unit:
         # A sidekick that is started by hand only does not start with the others.
@@ -493,7 +521,7 @@ def _clear_never_ran(txn: Txn, row: Container) -> None:
         service is not None
         and service.never_ran
         and row.seen.starts
-        and not row.sidekick
+        and (not row.sidekick or (service.upgrade and row.sidekick in service.upgrade.only_sidekicks))
         and is_current_version(service, row)
     ):
         txn.put(msgspec.structs.replace(service, never_ran=False))

@@ -63,6 +63,7 @@ from node.state.service_states import (
     may_upgrade,
     states_allowing,
 )
+from node.state.sidekick_upgrades import pick_renewed_sidekicks
 from node.state.tables.containers import set_container_desired
 from node.state.tables.health import container_health, is_container_ready
 from node.state.tables.service_links import copy_links_to_successor
@@ -134,6 +135,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     interim: tuple[int, ...] = ()
     superseded = None
     if unfinished is not None:
+        _remove_detached(txn, row, unfinished)
         interim = _keep_one_in_each_slot(txn, row, unfinished)
         superseded = _supersede(row, unfinished)
         row = msgspec.structs.replace(row, state="active")
@@ -171,6 +173,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
         after=row.create_index,
         roll_back_after_ms=command.roll_back_after_ms,
         monitor_ms=command.monitor_ms,
+        only_sidekicks=pick_renewed_sidekicks(moved, command),
     )
     txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
     return done
@@ -249,6 +252,15 @@ def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
         version_stamp=service.version_stamp,
         was_upgraded=was_upgraded,
     )
+
+
+def _remove_detached(txn: Txn, service: Service, upgrade: Upgrade) -> None:
+    """Remove the sidekicks that a superseded upgrade has detached: a later rollback could not tell their version."""
+    rows = sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id)
+    primaries = {row.uuid for row in rows if not row.sidekick}
+    detached = {row.deployment_unit: row for row in rows if row.deployment_unit not in primaries}
+    for row in detached.values() if upgrade.only_sidekicks else ():
+        set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
 
 
 def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spares: bool = False) -> tuple[int, ...]:

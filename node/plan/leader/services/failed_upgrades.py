@@ -31,6 +31,8 @@ def roll_back_if_late(
     rollback_after = upgrade.roll_back_after_ms
     if rollback_after is None or any(_may_be_initializing(plan, row) for row in new):
         return False
+    # A primary that has only got new sidekicks is older than the upgrade.
+    new = [max(plan.allocations.unit_of(row), key=lambda part: part.created) for row in new]
     if upgrade.monitor_ms and (crash := _find_crash(plan, new)):
         plan.emit(RollBackFailedUpgrade(id=service.id, why=f"the upgrade was rolled back: {crash}"[:MAX_MESSAGE]))
         return True
@@ -64,7 +66,7 @@ def _may_be_initializing(plan: PlanBuilder, row: Container) -> bool:
 def _find_crash(plan: PlanBuilder, new: Sequence[Container]) -> str | None:
     """Say which container has started and did not keep running or healthy, unless its host may be the reason."""
     for row in (row for row in new if is_reachable(plan, row) and _up_since(plan, row) <= row.created):
-        for part in plan.allocations.unit_of(row):
+        for part in (part for part in plan.allocations.unit_of(row) if part.created >= row.created):
             if _has_restarted(part) or (part.seen.starts and is_container_failing(part)):
                 return find_problem(plan, [row]) or f"{part.title} has ended by itself"
     return None

@@ -39,7 +39,7 @@ from node.plan.leader.services.steps import (
 )
 from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
-from node.plan.leader.services.upgrades import plan_upgrade
+from node.plan.leader.services.upgrades import plan_upgrade, reconcile_detached
 from node.state.rules.affinity import is_global
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
@@ -79,6 +79,10 @@ def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     if service.launch.is_system and service.state != "removing":
         plan_system_service(plan, service, rows)
         return "change"
+    mark = plan.mark
+    yield from reconcile_detached(plan, service, rows)
+    if plan.mark != mark:
+        return "next plan"
     if (yield from wait_for_previous_writer(plan, service)):
         return "stack"
     if (yield from wait_for_dependencies(plan, service, rows)):

@@ -54,7 +54,14 @@ def fill_slots(plan: PlanBuilder, service: Service, count: int) -> Steps[str | N
 
 
 def add_unit(
-    plan: PlanBuilder, service: Service, number: int, placement: Placement, why: str, *, replaces: int | None = None
+    plan: PlanBuilder,
+    service: Service,
+    number: int,
+    placement: Placement,
+    why: str,
+    *,
+    replaces: int | None = None,
+    keeps_primary: bool = False,
 ) -> None:
     """Create a unit in the slot `number`, and reserve its resources at `placement`.
 
@@ -69,6 +76,7 @@ def add_unit(
             number=number,
             placement=placement,
             replaces=replaces,
+            keeps_primary=keeps_primary,
             why=why,
         )
     )

@@ -38,6 +38,7 @@ from node.plan.leader.services.steps import (
     why_unit_stays,
 )
 from node.state.resources.slot_volumes import may_leave_data
+from node.state.sidekick_upgrades import find_primary, may_keep_primary
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
 from node.state.units import launches_of
@@ -112,6 +113,19 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
             return _finish(plan, service, upgrade, rows, slots)
         case _:
             return (yield from _maintain_scale(plan, service, upgrade, slots))
+
+
+def reconcile_detached(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[None]:
+    """Remove the detached sidekicks that have lost their primary, and attach those that a rollback has started."""
+    for row in (row for row in rows if row.sidekick and row.desired != "removed"):
+        yield
+        if service.upgrade is None or find_primary(service, row, rows) is None:
+            plan.emit(removal(row, f"{row.title} has no primary to return to"))
+        elif (
+            service.state == "rolling-back" and row.desired == "running" and not service.upgrade.made(row.create_index)
+        ):
+            why = f"{service.name} is rolled back"
+            plan.emit(SetContainerDesired(id=row.id, desired="running", attaches=True, why=why))
 
 
 def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Iterable[Container]) -> list[Slot]:
@@ -219,7 +233,7 @@ def _next_batch(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: li
     if service.state == "rolling-back" and down:
         return down  # They serve no one now, so there is nothing to wait for.
     # If the clock was set back, the pause must still not be longer than the interval.
-    if plan.now < _next_batch_at(upgrade, slots) <= plan.now + upgrade.interval_ms:
+    if plan.now < _next_batch_at(plan, upgrade, slots) <= plan.now + upgrade.interval_ms:
         return []
     waiting.sort(key=lambda slot: (_is_stuck(plan, slot), not slot.is_down))
     return waiting[: upgrade.batch_size]
@@ -281,9 +295,11 @@ def _progress(plan: PlanBuilder, service: Service, slots: list[Slot]) -> str:
     return f"{done} of {service.scale} {'are back' if service.state == 'rolling-back' else 'replaced'}"
 
 
-def _next_batch_at(upgrade: Upgrade, slots: Iterable[Slot]) -> int:
+def _next_batch_at(plan: PlanBuilder, upgrade: Upgrade, slots: Iterable[Slot]) -> int:
     """Return when the pause after the last batch ends."""
-    return max((row.since or 0 for row in _begun(slots)), default=0) + upgrade.interval_ms
+    parts = (part for row in _begun(slots) for part in plan.allocations.unit_of(row))
+    started = (part for part in parts if part.sidekick in (upgrade.only_sidekicks or ("",)))
+    return max((part.since or 0 for part in started), default=0) + upgrade.interval_ms
 
 
 def _may_stop(plan: PlanBuilder, upgrade: Upgrade, wanted: Container, other: Container) -> bool:
@@ -319,7 +335,11 @@ def _begin(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Sl
         placement = _place(plan, service, upgrade, slot.other)
         if isinstance(placement, Unschedulable):
             return placement.why
-        add_unit(plan, service, slot.number, placement, f"{service.name} is {service.state}")
+        old = plan.allocations.unit_of(slot.other) if slot.other and slot.other.host_id == placement.host_id else ()
+        keeps_primary = may_keep_primary(service, old)
+        add_unit(
+            plan, service, slot.number, placement, f"{service.name} is {service.state}", keeps_primary=keeps_primary
+        )
     return None
 
 
@@ -345,7 +365,8 @@ def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container
         return search.place()
     why = why_unit_stays(plan, old) and _why_new_one_stays(plan, service, old)
     unit = plan.allocations.unit_of(old)
-    if upgrade.start_first and why is None and not may_leave_data(unit, service.launch, service.sidekicks):
+    is_free = why is None and not may_keep_primary(service, unit)
+    if upgrade.start_first and is_free and not may_leave_data(unit, service.launch, service.sidekicks):
         return search.place()
     givers = address_donors(service, unit) if service.launch.network_mode == "managed" else ()
     with (

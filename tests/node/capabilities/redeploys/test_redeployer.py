@@ -14,7 +14,7 @@ from node import commands as c
 from node.api.webhooks import MAX_AUDITED, MAX_WAITING
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.http.server.messages import Request
-from node.model import UNRESOLVED, Confinement, Container, ImageBuild, RefusedError, Service
+from node.model import UNRESOLVED, Confinement, Container, ImageBuild, RefusedError, Service, Sidekick
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.tables.redeploys import MAX_WEBHOOKS
 from tests.fakes.replica import FakeReplica
@@ -287,3 +287,16 @@ def test_merged_requests_have_the_rights_of_the_least_confined() -> None:
         request = replica.state.stacks[1].redeploy_request
         assert request is not None
         assert (request.who, request.confinement) == (who, confinement)
+
+
+@pytest.mark.parametrize(("image", "stays"), [("db", True), ("app", False)])
+async def test_upgrade_without_a_launch_config_keeps_the_primary_unless_its_tag_is_resolved_again(
+    autojump_clock: MockClock, image: str, stays: bool
+) -> None:
+    async with opened(sidekicks=(Sidekick(name="logs", launch=launch()),)) as shop:
+        before = {row.id for row in shop.running("app")}
+        strategy = {"secondaryLaunchConfigs": [{"name": "logs", "imageUuid": f"docker:{image}"}]}
+        await shop.client.post(f"{SCOPE}/services/1s2?action=upgrade", {"inServiceStrategy": strategy})
+        await trio.sleep(20)
+        assert (shop.service("app").state, shop.service("app").never_ran) == ("upgraded", False)
+        assert ({row.id for row in shop.running("app")} == before) == stays

@@ -4,7 +4,8 @@ from collections import defaultdict
 from typing import Any
 
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
+from msgspec.structs import replace
 
 from node.commands import (
     CancelUpgrade,
@@ -13,7 +14,9 @@ from node.commands import (
     FinishUpgrade,
     MarkHostDown,
     MarkHostUp,
+    Observation,
     RemoveService,
+    ReportContainers,
     RestartService,
     RollBackUpgrade,
     SetContainerDesired,
@@ -21,7 +24,7 @@ from node.commands import (
     UpgradeService,
     UpgradeToService,
 )
-from node.model import Container, Sidekick
+from node.model import Container, LaunchConfig, Sidekick
 from node.state import apply
 from tests.fakes.states import launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import live, planned, settled, shop
@@ -184,3 +187,94 @@ def test_unit_is_never_split_or_left_incomplete(events: list[tuple[str, int]], b
     check_units(service)
     service.do(RemoveService(id=1))
     assert service.run() == "removed"
+
+
+def upgrade_sidekick(service: Cluster, sidekick: Sidekick, **fields: Any) -> None:
+    changed, row = (
+        replace(sidekick, launch=replace(sidekick.launch, image_uuid=NEW.image_uuid)),
+        service.state.services[1],
+    )
+    service.do(UpgradeService(id=1, launch=row.launch, sidekicks=(changed,), keeps_primary=True, **fields))
+
+
+def runs_of(service: Cluster, *parts: str) -> set[tuple[int, int]]:
+    return {(row.id, row.restarts_wanted) for row in service.rows if row.sidekick in parts and row.desired == "running"}
+
+
+@pytest.mark.parametrize("start_first", [False, True])
+@pytest.mark.parametrize("steps", range(9))
+@pytest.mark.parametrize("end", [FinishUpgrade(id=1), RollBackUpgrade(id=1)])
+def test_sidekick_is_upgraded_beside_its_running_primary(end: Command, steps: int, start_first: bool) -> None:
+    service = cluster(scale=2)
+    before, others = {row.uuid for row in service.rows}, runs_of(service, "", "data")
+    upgrade_sidekick(service, LOGS, start_first=start_first)
+    for _ in range(steps):
+        service.step()
+    if isinstance(end, FinishUpgrade):
+        if service.state.services[1].state == "upgrading":
+            service.do(CancelUpgrade(id=1))
+            assert service.run(5) == "canceled-upgrade"
+            service.do(ContinueUpgrade(id=1))
+        assert (service.run(5), service.images("stopped")) == ("upgraded", [launch().image] * 2)
+    service.do(end)
+    assert (service.run(5), runs_of(service, "", "data"), len(service.rows)) == ("active", others, 6)
+    renewed = [row.launch.image for row in service.rows if row.uuid not in before]
+    assert renewed == [NEW.image] * 2 * isinstance(end, FinishUpgrade)
+    check_units(service)
+
+
+@pytest.mark.parametrize(
+    ("primary", "staying"),
+    [
+        (launch(), [""]),
+        (launch(data_volumes_from_launch_configs=("reader",)), []),
+        (launch(network_mode="container", network_launch_config="data"), []),
+    ],
+)
+def test_containers_that_use_an_upgraded_sidekick_are_replaced_too(primary: LaunchConfig, staying: list[str]) -> None:
+    reader = Sidekick(name="reader", launch=launch(data_volumes_from_launch_configs=("Data",)))
+    service = cluster(scale=1, launch=primary, sidekicks=(reader, DATA))
+    upgrade_sidekick(service, DATA)
+    assert service.run(5) == "upgraded"
+    assert [row.sidekick for row in service.rows if row.id <= 3 and row.desired == "running"] == staying
+
+
+def test_upgrade_of_a_sidekick_keeps_its_pace_and_ignores_the_past_of_the_primary() -> None:
+    service = cluster(scale=3)
+    upgrade_sidekick(service, DATA, interval_ms=5000, roll_back_after_ms=2000, monitor_ms=1000)
+    service.run(4)
+    assert service.images().count(NEW.image) == 1
+    while service.images().count(NEW.image) == 1:
+        service.now += 250
+        service.step(acts=False)
+    primary = next(row for row in service.rows if row.number == 2 and not row.sidekick)
+    crashed = Observation(container_id=primary.id, seen=replace(primary.seen, starts=5))
+    service.do(ReportContainers(node=service.state.hosts[primary.host_id or 0].node, observations=(crashed,)))
+    assert service.run(20) == "upgraded"
+
+
+@settings(max_examples=40, deadline=None)
+@given(st.lists(st.tuples(st.integers(0, 9), st.integers(0, 6)), max_size=8), st.booleans())
+@example([(0, 2), (0, 0), (6, 0)], False)
+def test_no_detached_sidekick_outlasts_its_upgrade(events: list[tuple[int, int]], start_first: bool) -> None:
+    service = cluster(scale=3)
+    for turn, (event, steps) in enumerate([(0, 2), *events]):
+        row = service.state.services[1]
+        again = UpgradeService(id=1, launch=row.launch, keeps_primary=True, start_first=start_first)
+        changed = (replace(each, launch=replace(each.launch, user=str(turn))) for each in (DATA, LOGS))
+        commands: list[Command] = [replace(again, sidekicks=(each,)) for each in changed]
+        commands += [UpgradeService(id=1, launch=NEW), UpdateService(id=1, scale=1 + steps % 4)]
+        commands += [CancelUpgrade(id=1), ContinueUpgrade(id=1), RollBackUpgrade(id=1), MarkHostDown(id=1, why="test")]
+        victim = service.rows[steps % len(service.rows)].id if service.rows else 0
+        commands += [SetContainerDesired(id=victim, desired=each, why="test") for each in ("stopped", "removed")]
+        service.state = apply(service.state, commands[event], at=service.now).state
+        for _ in range(steps):
+            service.step()
+            service.now += 500
+    for command in (MarkHostUp(id=1, why="test"), ContinueUpgrade(id=1), FinishUpgrade(id=1)):
+        service.state = apply(service.state, command, at=service.now).state
+        service.run(8)
+    row = service.state.services[1]
+    assert (row.state, len(service.rows), service.serving) == ("active", 3 * row.scale, 3 * row.scale)
+    assert all(each.launch in (row.launch, *(one.launch for one in row.sidekicks)) for each in service.rows)
+    check_units(service)
