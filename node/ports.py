@@ -191,6 +191,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """Anonymous volumes that hold or may hold data: path in the container → name.  Known once it has started."""
     has_unwritten_volumes: bool = False
     """Whether the container has further anonymous volumes, which hold no data.  Known once it has started."""
+    warning: str = ""
+    """Which changes of the project's files were not applied at the container's last start."""
     host_volume: str = ""
     """The name of a mounted volume that has options or a driver other than `local`, and so could expose the host.
 

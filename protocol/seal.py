@@ -9,12 +9,13 @@ probe, and a replayed request costs one response. A key rotation makes recorded 
 """
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -195,3 +196,12 @@ def _box_key(private: X25519PrivateKey, peer: bytes, ephemeral: bytes, recipient
     # another recipient; `exchange` raises ValueError for points of low order.
     shared = private.exchange(X25519PublicKey.from_public_bytes(peer))
     return HKDF(SHA256(), KEY_BYTES, salt=None, info=_BOX_LABEL + ephemeral + recipient).derive(shared)
+
+
+def content_cipher(digest: bytes) -> Callable[[bytes], bytes]:
+    """Return a function that encrypts or decrypts successive chunks of the content with this SHA-256 digest.
+
+    This is convergent encryption with AES-256-CTR: equal content gives equal bytes. Each key serves one plaintext, so
+    the nonce is fixed. The reader must compare the digest of the result, which authenticates it.
+    """
+    return Cipher(algorithms.AES256(digest), modes.CTR(bytes(16))).encryptor().update

@@ -1,62 +1,60 @@
 """Plans how a compose project's relative bind mounts (`./conf`) reach the cluster's hosts (docs/projects.md).
 
-A *copy* is uploaded as a secret and mounted read-only on any host. *Data* remains a bind mount, and so is tied to one
-host; a *seed* is a secret with its initial contents. A path mounted *in place* is used as it is on the host.
-
-A path that the running stack (the deployed project) already mounts never switches between copy and data just because
-local files changed. Pure: the caller reads the files and the cluster.
+A path is identified by its stack and its place in the project, never by the checkout. If a container may write to it,
+it is a *volume* of the stack; otherwise each container gets a read-only *copy*. In both cases a secret carries the
+content. Paths that the stack already has as folders of a host stay so. Pure: the caller reads files and cluster.
 """
 
 import hashlib
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache
 from typing import Literal
 
 import msgspec
 
-from node.compose.project import Project, with_launches
+from node.compose.project import Project, named_volumes, with_launches
 from node.model import LaunchConfig, SecretMount, ServiceConfig
 from node.model.folder_archives import ArchiveEntry, write_archive
-from node.state.resources.volumes import is_within
+from node.state.resources.volumes import is_folder, is_within
 from node.state.units import launches_of, resolve_sidekick_name
 
-SECRET_NAME = re.compile(r"([a-z0-9-]+)\.(?:copy|seed)\.[\w.-]*\.[0-9a-f]{8}")
-"""Matches the names of the secrets for copies and seeds; group 1 is the stack."""
-_STATIC = re.compile(r"/(?:etc|usr/share|usr/local/(?:etc|share|apache2))/|/docker-entrypoint")
-"""Container paths that are usually only read, by the Filesystem Hierarchy Standard and in official images."""
+SECRET_NAME = re.compile(r"([a-z0-9-]+)\.(?:copy|seed|files)\.[\w.-]*\.[0-9a-f]{8}")
+"""Matches the names of the secrets that carry a project's files; group 1 is the stack."""
 FILE_NAME = re.compile(
     r"(?:\.(?:conf|cnf|cfg|ini|ya?ml|json|toml|xml|env|properties|sh|sql|db|sqlite3?|pem|crt|key|txt|py|php|html|log)"
     r"|/(?:Caddy|Core)file)\Z"
 )
-_DATA_NAME = re.compile(r"\.(?:db|sqlite3?|log)\Z|/acme\.json\Z")
+
+PathKind = Literal["file", "folder", "missing", "other"]
 
 
 @dataclass(frozen=True, slots=True)
-class LocalPath:
-    """The type and contents of a path on the user's machine."""
+class PackedPath:
+    """The content of a path on the user's machine. The defaults stand for a missing folder."""
 
-    kind: Literal["file", "folder", "missing", "other"]
+    value: bytes = b""
+    """The file, the folder's archive, or the key of `image`."""
+    mode: int = 0o755
+    image: str = ""
+    """The local image with content that is too large for a secret."""
     entries: Sequence[ArchiveEntry] = ()
-    """The files to upload, the root first; empty if the path cannot be uploaded."""
-    obstacle: str = ""
-    """Why the path cannot be uploaded, such as `has more than 500 KiB`."""
+    """The same content for a secret of the kind `file` or `folder`, the root first; empty if it does not fit one."""
 
 
 @dataclass(frozen=True, slots=True)
 class MountContext:
     """The facts about local files and the cluster that `plan_relative_mounts` needs."""
 
-    read_path: Callable[[str], LocalPath]
-    """Reads a path on the user's machine."""
-    running: Sequence[LaunchConfig] = ()
-    """The container settings of the stack's currently deployed services."""
-    left_on_hosts: Callable[[], Collection[str]] = tuple
-    """Returns the host paths that containers have written to, including containers that no longer exist."""
-    is_here: bool = False
-    """Whether the stack is pinned to the machine that has the project's folder."""
+    kind_of: Callable[[str], PathKind]
+    pack: Callable[[str, Mapping[str, PathKind]], PackedPath]
+    """Packs a local path, without the contents of the given paths below it."""
+    running: Sequence[ServiceConfig]
+    on_hosts: Collection[str]
+    """The volumes and written folders that hosts have, including those of containers that no longer exist."""
+    is_here: bool
+    """Whether the user asks to mount the project's folder itself."""
 
 
 class RelativeMountError(Exception):
@@ -69,91 +67,91 @@ class RelativeMount:
 
     path: str
     shown: str
-    """The path for messages, relative to the project's folder."""
+    """The path relative to the project's folder."""
     declared_as: str
     """`copy` or `data` if the compose file's `x-corral` section declares the path as such; otherwise empty."""
-    local: LocalPath
-    is_written: bool = False
-    """Whether any mount of the path is writable, that is, lacks `:ro`."""
-    needs_path: bool = False
-    """Whether the path should stay a real bind mount, because a read-only copy would not work.
-
-    That is so if a container probably writes to the mount, if another container inherits it through `volumes_from`,
-    or if something else is mounted below it.
-    """
-    looks_like_file: bool = False
-    """Whether the name of the source or a target suggests a file, such as `nginx.conf`."""
-    way: Literal["copy", "data", "in place"] = "data"
-    """How the path is deployed."""
-    is_settled: bool = False
-    """Whether `way` is fixed by the user's declaration or by the running stack."""
-    is_running: bool = False
-    """Whether the running stack already bind-mounts this host path."""
-    has_seed: bool = False
-    """Whether the path has a seed: a secret with the initial contents for the data on the host."""
-    secret: str = ""
-    """The name of the secret that carries the copy or seed; empty if there is none."""
+    kind: PathKind
+    targets: set[tuple[str, str]] = field(default_factory=set)
+    """The service and the path in the container of each mount."""
+    access: set[str] = field(default_factory=set)
+    """What the mounts say: `ro`, `rw`, or "" for neither."""
+    is_inherited_or_nested: bool = False
+    source: str = ""
+    """The volume, or the folder of a host; empty for a copy."""
+    mount: SecretMount | None = None
+    """The secret with the content, for any target."""
     value: bytes | None = field(default=None, repr=False)
-    """The content of that secret; None if there is nothing to upload."""
+    """The value of that secret; None if there is nothing to upload."""
+
+    @property
+    def is_written(self) -> bool:
+        """Whether any mount of the path lacks `:ro`."""
+        return self.access != {"ro"}
 
 
 def plan_relative_mounts(project: Project, context: MountContext) -> tuple[Project, list[RelativeMount]]:
-    """Return the project with copies and seeds added, and the decision for each path.  Raises RelativeMountError."""
-    found = _find_mounts(project, context.read_path)
-    context = replace(context, left_on_hosts=cache(context.left_on_hosts))
-    for each in found.values():
-        _decide(each, project.name, context)
-    written = [each.path for each in found.values() if each.way == "data" and each.is_written]
-    for each in found.values():
-        # What one container writes, another must see.  A large folder above, as in `.:/app`, would hide this one.
-        is_shared = any(is_within(path, [each.path]) or _shares(found[path], each) for path in written)
-        if each.way == "copy" and not each.is_settled and is_shared:
-            each.way = "data"
-        _check(each)
-        _pack(each, project.name, context)
-    secrets = {each.secret: each.value for each in found.values() if each.secret}
-    project = with_launches(project, lambda config, launch: _rewritten(launch, found))
-    return replace(project, secrets={**project.secrets, **secrets}), list(found.values())
+    """Return the project with its relative paths replaced, and the decision for each.  Raises RelativeMountError."""
+    found = _find_mounts(project, context)
+    for each in found:
+        above = [one for one in found if one.source and _is_below(each, one)]
+        each.source = _choose_source(each, above[-1] if above else None, project, context)
+    for each in (each for each in found if not is_folder(each.source)):
+        _pack(each, {one.path: one.kind for one in found if one.source and _is_below(one, each)}, project, context)
+    secrets = {each.mount.name: each.value for each in found if each.mount}
+    project = with_launches(project, lambda config, launch: _rewritten(config, launch, found, context))
+    return replace(project, secrets={**project.secrets, **secrets}), found
 
 
-def _shares(above: RelativeMount, each: RelativeMount) -> bool:
-    return each.local.kind == "folder" and is_within(each.path, [above.path]) and above.shown not in (".", "..")
+def relative_volumes(project: Project, configs: Iterable[ServiceConfig]) -> set[str]:
+    """Return the names that volumes have for the relative paths of these services, as the files give them."""
+    paths = (path for _, launch in _launches(configs) for path, _, _ in _binds(launch.data_volumes))
+    return {_volume_name(project, path) for path in paths if path in project.relative_mounts}
 
 
-def _binds(launch: LaunchConfig) -> Iterator[tuple[str, str, list[str]]]:
-    for source, target, *options in (each.split(":") for each in launch.data_volumes if ":" in each):
+def _volume_name(project: Project, path: str) -> str:
+    return f"{project.name}_{_identity(_shown(project, path)).lstrip('.')}"
+
+
+def _shown(project: Project, path: str) -> str:
+    shown = posixpath.relpath(path, project.folder)
+    return shown if shown.partition("/")[0] in (".", "..") else f"./{shown}"
+
+
+def _identity(shown: str) -> str:
+    words = re.sub(r"[^A-Za-z0-9_.-]+", "-", shown).strip(".-")[-40:]
+    return f"{words}.{hashlib.sha256(shown.encode()).hexdigest()[:8]}"
+
+
+def _is_below(inner: RelativeMount, outer: RelativeMount) -> bool:
+    return inner is not outer and is_within(inner.path, [outer.path])
+
+
+def _launches(configs: Iterable[ServiceConfig]) -> Iterator[tuple[ServiceConfig, LaunchConfig]]:
+    return ((each, launch) for each in configs for launch in launches_of(each.launch, each.sidekicks))
+
+
+def _binds(mounts: Iterable[str]) -> Iterator[tuple[str, str, list[str]]]:
+    for source, target, *options in (each.split(":") for each in mounts if ":" in each):
         yield source, posixpath.normpath(target), "".join(options).split(",")
 
 
-def _find_mounts(project: Project, read_path: Callable[[str], LocalPath]) -> dict[str, RelativeMount]:
-    found: dict[str, RelativeMount] = {}
-    for config in (each.config for each in project.services.values()):
-        for launch in launches_of(config.launch, config.sidekicks):
-            for path, target, options in (each for each in _binds(launch) if each[0] in project.relative_mounts):
-                if path not in found:
-                    shown = posixpath.relpath(path, project.folder)
-                    shown = shown if shown.partition("/")[0] in (".", "..") else f"./{shown}"
-                    found[path] = RelativeMount(path, shown, project.relative_mounts[path], read_path(path))
-                each = found[path]
-                each.is_written |= "ro" not in options
-                each.looks_like_file |= any(map(FILE_NAME.search, (path, target)))
-                each.needs_path |= _is_written(each, target, options) or _is_inherited_or_nested(config, launch, target)
-    return dict(sorted(found.items()))
-
-
-def _is_written(each: RelativeMount, target: str, options: Sequence[str]) -> bool:
-    """Guess whether a container writes to a mount; few people say `:ro` where it does not."""
-    if "ro" in options or "rw" in options:
-        return "rw" in options
-    contents = [entry.content for entry in each.local.entries if entry.content is not None]
-    is_database = any(content.startswith(b"SQLite format") for content in contents)
-    if is_database or not any(contents) or _DATA_NAME.search(target):
-        return True
-    return each.local.kind == "folder" and not _STATIC.match(target)
+def _find_mounts(project: Project, context: MountContext) -> list[RelativeMount]:
+    """Return the mounted paths, each after the folders above it."""
+    found = {
+        path: RelativeMount(path, _shown(project, path), declared_as, context.kind_of(path))
+        for path, declared_as in sorted(project.relative_mounts.items())
+    }
+    for config, launch in _launches(each.config for each in project.services.values()):
+        for path, target, options in _binds(launch.data_volumes):
+            if each := found.get(path):
+                each.targets.add((config.name, target))
+                each.access |= {"ro", "rw"}.intersection(options) or {""}
+                each.is_inherited_or_nested |= _is_inherited_or_nested(config, launch, target)
+    return [each for each in found.values() if each.targets]
 
 
 def _is_inherited_or_nested(config: ServiceConfig, launch: LaunchConfig, target: str) -> bool:
-    """Whether another container inherits the mount, or something is mounted below it: secrets allow neither."""
+    """Whether another container inherits the mount, or something is mounted below it: plain secrets allow neither."""
     names = [each.name for each in config.sidekicks]
     own = next((each.name for each in config.sidekicks if each.launch is launch), "")
     launches = launches_of(config.launch, config.sidekicks)
@@ -165,78 +163,128 @@ def _is_inherited_or_nested(config: ServiceConfig, launch: LaunchConfig, target:
     return own in lenders or sum(is_within(place, [target]) for place in places) > 1
 
 
-def _decide(each: RelativeMount, stack: str, context: MountContext) -> None:
-    running = [options for launch in context.running for path, _, options in _binds(launch) if path == each.path]
+def may_be_checkout_of(folder: str, each: RelativeMount) -> bool:
+    """Return whether a folder of a host can be this path in some checkout of the project."""
+    return is_folder(folder) and folder.endswith(re.sub(r"\A\.\.?(?:/\.\.)*", "", each.shown))
+
+
+def _host_folder(each: RelativeMount, context: MountContext) -> str:
+    """Return the folder of a host that the stack already has for a path, or ""."""
+    mounts = [
+        (source, "ro" in options)
+        for config, launch in _launches(context.running)
+        for source, target, options in _binds(launch.data_volumes)
+        if source == each.path or (may_be_checkout_of(source, each) and (config.name, target) in each.targets)
+    ]
     # Adding `:ro` to all mounts is an explicit choice.  The upgrade then asks before it abandons data.
-    is_given_up = not each.is_written and any("ro" not in options for options in running)
-    each.is_running = bool(running)
-    is_copied = _has_secret(context, _secret_name(stack, "copy", each))
-    each.is_settled = bool(each.declared_as) or is_copied
-    if each.declared_as == "copy" or (is_copied and not each.declared_as):
-        each.way = "copy"
-    elif context.is_here or each.local.kind == "other":
-        each.way = "in place"
-    elif each.declared_as or (running and not is_given_up) or each.needs_path or not each.local.entries:
-        each.way = "data"
-    else:
-        each.way = "data" if each.is_written and each.path in context.left_on_hosts() else "copy"
+    if mounts and (each.is_written or all(is_read_only for _, is_read_only in mounts)):
+        return mounts[0][0]
+    return ""
 
 
-def _check(each: RelativeMount) -> None:
-    local, listed = each.local, f"`x-corral: {{data: [{each.shown}]}}`"
-    problem = f"{each.shown} {local.obstacle or 'is missing'}"
-    if each.way == "copy" and not local.entries:
-        raise RelativeMountError(f"{problem}, and is to travel as a copy", f"fix that, or make it data with {listed}")
-    if each.declared_as or each.is_running:
+def _running_mount(each: RelativeMount, project: Project, context: MountContext) -> SecretMount | None:
+    names = tuple(f"{project.name}.{way}.{_identity(each.shown)}" for way in ("copy", "files"))
+    mounts = (mount for _, launch in _launches(context.running) for mount in launch.secrets)
+    return next((mount for mount in mounts if mount.name.startswith(names)), None)  # Any revision.
+
+
+def _choose_source(each: RelativeMount, above: RelativeMount | None, project: Project, context: MountContext) -> str:
+    """Return the `source` of a path. `above` is the nearest mounted folder above it that is no copy."""
+    volume, running = _volume_name(project, each.path), named_volumes(context.running)
+    existing = {*running, *context.on_hosts}
+    is_copied = volume not in running and _running_mount(each, project, context)
+    if each.declared_as == "copy" or (is_copied and not each.declared_as and "rw" not in each.access):
+        return ""
+    if folder := _host_folder(each, context):
+        return folder
+    # What one container writes into a folder, another must see.
+    is_shared = above is not None and above.is_written and each.kind != "file" and above.shown not in (".", "..")
+    is_data = each.is_written or is_shared or bool(each.declared_as)
+    if is_data and volume in existing:
+        return volume
+    if context.is_here or each.kind == "other" or (is_data and each.path in context.on_hosts):
+        return each.path
+    if is_data and above is not None and is_folder(above.source):
+        return above.source + each.path.removeprefix(above.path)
+    if is_data and above is not None and above.source in existing and not each.declared_as:
+        problem = (
+            f"{each.shown} would get a new volume, which hides what containers have written there in {above.shown}"
+        )
+        raise RelativeMountError(problem, f"fetch that with `node cp`, and say `x-corral: {{data: [{each.shown}]}}`")
+    return volume if is_data else ""
+
+
+def _pack(each: RelativeMount, below: Mapping[str, PathKind], project: Project, context: MountContext) -> None:
+    """Set the `mount` and `value` of a path. The paths `below` it have their content elsewhere."""
+    running = _running_mount(each, project, context)
+    is_filled = each.declared_as == "data" and each.source in {*context.on_hosts, *named_volumes(context.running)}
+    if is_filled and running and running.is_from_project:
+        each.mount = running
         return
-    if local.kind == "missing" and each.looks_like_file:
-        advice = f"create the file; if it is a folder, or the host has it, say {listed}"
-        raise RelativeMountError(f"{problem}, and Docker would mount an empty folder in its place", advice)
-    if local.kind == "file" and not local.entries and each.way == "data":
-        advice = f"put it into the image; or copy it to {each.path} on a host, say {listed}, and use --on HOST"
-        raise RelativeMountError(f"{problem}, so it does not travel", advice)
+    if each.kind == "missing":
+        _check_missing(each, running)
+    is_skipped = (each.kind == "missing" and (each.source or not below)) or (is_filled and each.kind == "folder")
+    packed = PackedPath() if is_skipped else context.pack(each.path, below)
+    if packed.entries and not each.source and not each.is_inherited_or_nested:
+        # These kinds stay in memory on hosts, and need no feature level.
+        name, root = f"{project.name}.copy.{_identity(each.shown)}", packed.entries[0]
+        if each.kind == "file":
+            each.mount, each.value = SecretMount(name, "", root.uid, root.gid, root.mode), root.content
+        else:
+            each.mount, each.value = SecretMount(name, "", kind="folder"), write_archive(packed.entries)
+        return
+    name = f"{project.name}.files.{_identity(each.shown)}"
+    is_text = each.kind == "file" and bool(packed.value) and not packed.image and b"\0" not in packed.value
+    each.value = packed.value
+    each.mount = SecretMount(
+        name,
+        "",
+        mode=packed.mode,
+        kind="project-file" if each.kind == "file" else "project-folder",
+        image=packed.image,
+        shared=is_text,
+    )
 
 
-def _pack(each: RelativeMount, stack: str, context: MountContext) -> None:
-    entries = each.local.entries
-    if each.way == "copy":
-        each.secret = _secret_name(stack, "copy", each)
-        each.value = entries[0].content if each.local.kind == "file" else write_archive(map(_read_only, entries))
-    elif each.way == "data" or each.is_running:
-        name = _secret_name(stack, "seed", each)
-        if _has_secret(context, name) if each.is_running else entries:
-            each.has_seed, each.secret, each.value = True, name, write_archive(entries) if entries else None
+def _check_missing(each: RelativeMount, running: SecretMount | None) -> None:
+    """Raise RelativeMountError unless an empty folder can stand for a missing path."""
+    is_named_as_file = any(map(FILE_NAME.search, (each.path, *(target for _, target in each.targets))))
+    had_content = running and (running.kind != "project-folder" or (running.image and not each.source))
+    if had_content or (is_named_as_file and not running):
+        problem = f"{each.shown} is missing, and an empty folder would be mounted in its place"
+        raise RelativeMountError(problem, "create the file or folder")
 
 
-def _read_only(entry: ArchiveEntry) -> ArchiveEntry:
-    """Drop what differs between two checkouts: write bits, and the owner of what all may read."""
-    owner = {"uid": 0, "gid": 0} if entry.mode & 0o004 else {}
-    return msgspec.structs.replace(entry, mode=entry.mode & 0o755, **owner)
-
-
-def _has_secret(context: MountContext, name: str) -> bool:
-    return any(mount.name.startswith(name) for launch in context.running for mount in launch.secrets)  # Any revision.
-
-
-def _secret_name(stack: str, way: str, each: RelativeMount) -> str:
-    """Return a secret's name.  A copy's is independent of the project's location; a seed's depends on the host path."""
-    words = re.sub(r"[^A-Za-z0-9_.-]+", "-", each.shown).strip(".-")[-40:]
-    digest = hashlib.sha256((each.shown if way == "copy" else each.path).encode()).hexdigest()
-    return f"{stack}.{way}.{words}.{digest[:8]}"
-
-
-def _rewritten(launch: LaunchConfig, found: dict[str, RelativeMount]) -> LaunchConfig:
+def _rewritten(
+    config: ServiceConfig, launch: LaunchConfig, found: Sequence[RelativeMount], context: MountContext
+) -> LaunchConfig:
     volumes, secrets = [], list(launch.secrets)
     for text in launch.data_volumes:
-        each = found.get(text.partition(":")[0]) if ":" in text else None
-        if each is not None and each.way == "copy":
-            root, target = _read_only(each.local.entries[0]), posixpath.normpath(text.split(":")[1])
-            is_file = root.content is not None
-            as_file = SecretMount(each.secret, target, root.uid, root.gid, root.mode)
-            secrets.append(as_file if is_file else SecretMount(each.secret, target, kind="folder"))
+        outer = next((each for each in found if text.startswith(f"{each.path}:")), None)
+        if outer is None or is_folder(outer.source):
+            volumes.append(outer.source + text.removeprefix(outer.path) if outer else text)
             continue
-        volumes.append(text)
-        # Also the seeds of the folders above, outermost first: this mount would make them, and they would stay empty.
-        above = (one for one in found.values() if each and one.has_seed and is_within(each.path, [one.path]))
-        secrets += (SecretMount(one.secret, one.path, kind="seed") for one in above)
+        [(_, top, options)] = _binds([text])
+        access = "ro" if "ro" in options or not outer.source else "rw"
+        for each, target in ((outer, top), *_mounts_below(outer, top, launch, found)):
+            if each.source:
+                volumes.append(f"{each.source}:{target}:{access}{'' if is_folder(each.source) else ',nocopy'}")
+            if each.mount:
+                secrets.append(msgspec.structs.replace(each.mount, target=target))
+    # To drop the seeds of release 0.4 would replace containers for nothing.
+    earlier = (one for service, one in _launches(context.running) if service.name == config.name)
+    seeds = (mount for one in earlier for mount in one.secrets if mount.kind == "seed")
+    secrets += (seed for seed in seeds if any(is_within(source, [seed.target]) for source, _, _ in _binds(volumes)))
     return msgspec.structs.replace(launch, data_volumes=tuple(volumes), secrets=tuple(dict.fromkeys(secrets)))
+
+
+def _mounts_below(
+    outer: RelativeMount, top: str, launch: LaunchConfig, found: Sequence[RelativeMount]
+) -> Iterator[tuple[RelativeMount, str]]:
+    """Yield the volumes within a folder mounted at `top`, with their targets, unless another mount hides them."""
+    targets = (posixpath.normpath(each.split(":")[:2][-1]) for each in launch.data_volumes)
+    covers = [each for each in (*targets, *launch.tmpfs) if each.startswith(f"{top}/")]
+    for each in found:
+        target = top + each.path.removeprefix(outer.path)
+        if each.source and _is_below(each, outer) and not is_within(target, covers):
+            yield each, target

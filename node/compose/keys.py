@@ -97,7 +97,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "x-corral": {
         **_honoured("on", "the host of all services: docs/projects.md"),
         **_honoured("isolated", "closes the stack to others; the default for a new stack if the file has `networks`"),
-        **_honoured("copy data", "paths beside the file that travel as read-only copies, or are data on a host"),
+        **_honoured("copy data", "relative paths that are read-only copies, or volumes that are filled only once"),
     },
     "include": _honoured("path project_directory env_file"),
     "service": _SERVICE,
@@ -155,7 +155,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "service.devices": _honoured("source target permissions"),
     "service.secrets": {
         **_honoured("source target uid gid mode", "the same for `configs`"),
-        **_honoured("x-kind", "in exports: `folder` or `seed` for what came from a project's folder"),
+        **_honoured("x-kind x-image x-shared", "in exports, for what came from a project's folder"),
     },
     "service.ulimits": _honoured("soft hard"),
     "service.logging": _honoured("driver options"),

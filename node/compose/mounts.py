@@ -5,7 +5,7 @@ If two mounts have the same target, the later one wins: that is how an override 
 
 import posixpath
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from node.compose import values
@@ -18,6 +18,12 @@ from node.state.secrets import MAX_VALUE_BYTES
 
 _BELOW_PWD = re.compile(r"\$(?:PWD|\{PWD\})[/:]")
 _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
+_EXTENSIONS: Mapping[str, Callable[[Value], object]] = {
+    "kind": values.one_of("folder", "seed", "project-file", "project-folder"),
+    "image": Value.text,
+    "shared": values.boolean,
+}
+"""The readers of the SecretMount fields that exports write as `x-FIELD`."""
 
 
 class MountParser:
@@ -130,7 +136,7 @@ class MountParser:
             self._secret_names[section, key] = self._load(section, key)
         numbers: dict[str, Any] = {name: values.integer(settings[name]) for name in ("uid", "gid") if name in settings}
         numbers |= {"mode": values.file_mode(settings["mode"])} if "mode" in settings else {}
-        numbers |= {"kind": values.one_of("folder", "seed")(settings["x-kind"])} if "x-kind" in settings else {}
+        numbers |= {name: read(settings[f"x-{name}"]) for name, read in _EXTENSIONS.items() if f"x-{name}" in settings}
         target = posixpath.normpath(posixpath.join(_FOLDERS[section], settings.get("target", source).text()))
         return SecretMount(name=self._secret_names[section, key], target=target, **numbers)
 

@@ -23,7 +23,7 @@ def with_settings(project: Project, documents: Iterable[Mapping[str, Value]]) ->
     """Return the project with the top-level `x-corral` sections of its compose `documents` applied.
 
     `on` pins the project to a host. `copy` and `data` declare relative bind mounts as uploaded read-only copies or as
-    writable data on a host. `isolated` closes the stack to other stacks. Raises ComposeError.
+    volumes filled only once. `isolated` closes the stack to other stacks. Raises ComposeError.
     """
     sections = [read_keys(top.get("x-corral"), "x-corral") for top in documents]
     ways = {

@@ -170,7 +170,7 @@ class Project:
     relative_mounts: Mapping[str, str] = field(default_factory=dict)
     """Maps the source path of each relative bind mount to how the files declare it, or to "" if they do not.
 
-    `copy` is an uploaded read-only copy, and `data` is writable data on a host.
+    `copy` is an uploaded read-only copy, and `data` is a volume that is filled only once.
     """
     host: str = ""
     """The host to which the files pin the stack, if any."""

@@ -234,7 +234,8 @@ def _gpu(request: DeviceRequest) -> Keys:
 
 def _secret(mount: SecretMount) -> Keys:
     owner = {key: str(number) for key, number in (("uid", mount.uid), ("gid", mount.gid)) if number}
-    kind = {} if mount.kind == "file" else {"x-kind": mount.kind}
+    kind: Keys = {} if mount.kind == "file" else {"x-kind": mount.kind}
+    kind |= _non_empty({"x-image": mount.image, "x-shared": mount.shared})
     return {"source": mount.name, "target": mount.target, **owner, "mode": f"0{mount.mode:o}", **kind}
 
 

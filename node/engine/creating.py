@@ -12,7 +12,6 @@ from node.engine.balancer_folder import BalancerFolder
 from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
 from node.engine.secret_folder import SecretFolder
 from node.engine.seeding import write_seeds
-from node.engine.volumes import ensure_volumes
 from node.model import DeviceRequest
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec
@@ -31,7 +30,7 @@ def create_container(
     contents: VolumeContents,
     balancers: Path,
 ) -> str:
-    """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors.
+    """Create a container whose named volumes exist, and return its id; blocks, and raises the client's errors.
 
     `resolv_conf`, if given, is mounted at /etc/resolv.conf. `secrets` provides the secret files to mount. `contents`
     records the initial files of each new anonymous volume. `balancers` is the parent of the load balancers' folders.
@@ -49,7 +48,6 @@ def create_container(
     if mounts or reused:
         host_config["Mounts"] = [*mounts, *reused]
     write_seeds(client, spec, secrets.seeds_of(launch.labels.get(UUID_LABEL, ""), launch.secrets))
-    ensure_volumes(client, launch, is_confined=spec.is_confined)
     networking = None
     if spec.address is not None:
         networking = client.create_networking_config(

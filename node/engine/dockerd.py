@@ -35,12 +35,13 @@ from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, n
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, find_address_holder, remove_network
 from node.engine.processes import find_containers
+from node.engine.project_mounts import PayloadMissingError, ProjectMounts
 from node.engine.pulled import PulledImages
 from node.engine.raw import connect_port, connect_raw, get_raw
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import DockerStreams
-from node.engine.volumes import list_volumes, measure_volumes, remove_volume
+from node.engine.volumes import ensure_volumes, list_volumes, measure_volumes, remove_volume
 from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
@@ -122,6 +123,8 @@ class DockerEngine:
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
         self._balancers = (balancers_dir or resolv_dir / "balancers").absolute()
         self._host_root = host_root
+        self._project_mounts = ProjectMounts(resolv_dir.with_name("project-files").absolute(), self._secrets, host_root)
+        self._deliveries = trio.CapacityLimiter(CALLS_AT_ONCE)
         self._contents = VolumeContents(resolv_dir, host_root)
         self._unwritten: dict[str, list[AnonymousMount]] = {}
         """Container → its anonymous volumes without data.  Others may write to those of one that has ended."""
@@ -268,26 +271,44 @@ class DockerEngine:
 
     async def drop_secrets(self, besides: Collection[str]) -> None:
         """Delete the secret files of all containers whose uuid is not in `besides`."""
-        if self._secrets.path.exists():
-            await trio.to_thread.run_sync(self._secrets.drop, besides)
+        for folder in (self._secrets, self._project_mounts.folders):
+            if folder.path.exists():
+                await trio.to_thread.run_sync(folder.drop, besides)
 
     async def create(self, spec: ContainerSpec) -> str:
         """Create a container, and return Docker's id for it."""
         if image := spec.image:
             spec = replace(spec, image=await self._call(lambda client: self._identities.engine_name(client, image)))
-        return await self._call(
-            lambda client: create_container(
+
+        def create(client: docker.APIClient) -> str:
+            ensure_volumes(client, spec.launch, is_confined=spec.is_confined)
+            mounted = replace(spec, launch=self._project_mounts.prepare(client, spec.launch))
+            return create_container(
                 client,
-                self._log_limits.apply(client, spec),
+                self._log_limits.apply(client, mounted),
                 self._write_resolv_conf(spec),
                 self._secrets,
                 self._contents,
                 self._balancers,
             )
-        )
+
+        return await self._call(create)
+
+    async def _deliver_files(self, external_id: str, restored: Collection[str] = ()) -> None:
+        """Update a container's project files. An image that Docker has lost is restored once from its backup."""
+        try:
+            await self._call(lambda client: self._project_mounts.deliver(client, external_id), limiter=self._deliveries)
+        except PayloadMissingError as error:
+            known = {each.reference: each for each in (await self.local_images.find()).images}
+            if error.image in restored or error.image not in known:
+                raise
+            await self.local_images.keep(known[error.image])
+            await self._deliver_files(external_id, (*restored, error.image))
 
     async def start(self, external_id: str) -> None:
         """Start a container; starting a running one is no error."""
+        if self._project_mounts.folders.path.exists():
+            await self._deliver_files(external_id)
         await self._check_not_stopping()
         try:
             await self._call(lambda client: client.start(external_id))

@@ -92,6 +92,7 @@ def inspect_container(
         finished=_milliseconds(state.get("FinishedAt")),
         out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
+        warning=secrets.warning_of(labels.get(UUID_LABEL, "")),
         stop_timeout=found["Config"].get("StopTimeout"),
         anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
         has_unwritten_volumes=bool(unwritten),

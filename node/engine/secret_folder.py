@@ -21,6 +21,7 @@ from node.ports import EngineError, SecretFiles
 
 IN_MEMORY = ("tmpfs", "ramfs")
 VERSION_FILE = "version"
+WARNING_FILE = "warning"
 FOLDER_SUFFIX = ".d"
 """The name suffix of a secret that is unpacked as a folder."""
 
@@ -32,7 +33,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
 
     def write(self, uuid: str, secrets: SecretFiles) -> None:
         """Write the files of a container that does not run, or raise EngineError."""
-        folder = self._folder_of(uuid)
+        folder = self.folder_of(uuid)
         try:
             check_in_memory(self.path)
             self.path.mkdir(mode=0o700, exist_ok=True)
@@ -64,7 +65,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
         for number, mount in enumerate(secrets):
             if mount.kind == "seed":
                 try:
-                    value = (self._folder_of(uuid) / _name(number, mount)).read_bytes()
+                    value = (self.folder_of(uuid) / _name(number, mount)).read_bytes()
                 except OSError as error:
                     raise EngineError("failed", f"cannot read {mount.name}: {error.strerror}") from error
                 yield mount.target, _entries(mount, value)
@@ -72,14 +73,21 @@ class SecretFolder(msgspec.Struct, frozen=True):
     def version_of(self, uuid: str) -> int:
         """Return the version of a container's files, 0 if it has none."""
         try:
-            return int((self._folder_of(uuid) / VERSION_FILE).read_text())
+            return int((self.folder_of(uuid) / VERSION_FILE).read_text())
         except (FileNotFoundError, ValueError):
             return 0
+
+    def warning_of(self, uuid: str) -> str:
+        """Return the warning that node.engine.project_mounts has left for a container, or ""."""
+        try:
+            return (self.folder_of(uuid) / WARNING_FILE).read_text("utf-8")
+        except FileNotFoundError:
+            return ""
 
     def drop(self, besides: Collection[str]) -> None:
         """Delete the files of all containers whose uuid is not in `besides`; if that is empty, the root folder too."""
         with suppress(OSError):  # The agent's next round tries again.
-            for folder in set(self.path.iterdir()).difference(map(self._folder_of, besides)):
+            for folder in set(self.path.iterdir()).difference(map(self.folder_of, besides)):
                 shutil.rmtree(folder, ignore_errors=True)
             if not besides:
                 self.path.rmdir()
@@ -94,8 +102,8 @@ class SecretFolder(msgspec.Struct, frozen=True):
         """
         sources = {each["Destination"]: _mask_source(each["Source"]) for each in inherited if self._is_ours(each)}
         for number, mount in enumerate(secrets):
-            if mount.kind != "seed":
-                sources[mount.target] = str(self._folder_of(uuid) / _name(number, mount))
+            if mount.kind in ("file", "folder"):
+                sources[mount.target] = str(self.folder_of(uuid) / _name(number, mount))
         return [
             {"Type": "bind" if path else "tmpfs", "Source": path, "Target": target, "ReadOnly": True}
             for target, path in sources.items()
@@ -104,7 +112,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
     def _is_ours(self, mount: Mapping[str, Any]) -> bool:
         return self.path in Path(mount.get("Source", "")).parents
 
-    def _folder_of(self, uuid: str) -> Path:
+    def folder_of(self, uuid: str) -> Path:
         """Return a container's folder.  The uuid is hashed because it may come from an untrusted label."""
         return self.path / hashlib.sha256(uuid.encode()).hexdigest()[:32]
 

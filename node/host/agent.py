@@ -541,6 +541,12 @@ async def _create(engine: Engine, action: Create, fetch: Fetch | None) -> None:
     spec = action.spec
     if action.build is not None:
         spec = replace(spec, image=await name_of(engine, spec.launch.image, action.build, fetch))
+    for image in spec.launch.content_images:
+        if fetch is not None and not await engine.has_image(image):
+            try:
+                await fetch(image)
+            except EngineError as error:  # With the code `image-missing`, the container's own image would be pulled.
+                raise EngineError("failed", str(error)) from error
     made = await engine.create(spec)
     if action.starts:
         await _start_new(engine, made)

@@ -51,6 +51,9 @@ class VolumeOptions(
     options: dict[str, str] = {}
 
 
+PROJECT_KINDS = ("project-file", "project-folder")
+
+
 class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
     """A secret of the environment as a read-only file in a container."""
 
@@ -65,12 +68,26 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
     The factory makes msgspec always encode this field. It would detect a plain default by object identity, which for
     this number differs between replicas.
     """
-    kind: Literal["file", "folder", "seed"] = "file"
+    kind: Annotated[Literal["file", "folder", "seed", "project-file", "project-folder"], Since(5, PROJECT_KINDS)] = (
+        "file"
+    )
     """How the secret is delivered.
 
     A `file` or `folder` is mounted. A `seed` is instead unpacked at `target` on the host, if nothing is there. For
     `folder` and `seed`, the secret's value is an archive (node.model.folder_archives).
+
+    A `project-file` or `project-folder` (node.model.file_trees) updates the named volume at `target`, or is mounted
+    read-only if there is none. An empty `project-folder` secret leaves the volume as it is.
     """
+    image: Annotated[str, Since(5)] = ""
+    """The local image with the content, if that is too large for the secret. The secret then has the key."""
+    shared: Annotated[bool, Since(5)] = False
+    """Whether several containers may write to the volume at `target`."""
+
+    @property
+    def is_from_project(self) -> bool:
+        """Whether the kind is one of PROJECT_KINDS."""
+        return self.kind in PROJECT_KINDS
 
 
 class LaunchConfig(
@@ -194,6 +211,21 @@ class LaunchConfig(
     def image(self) -> str:
         """The image as Docker names it."""
         return self.image_uuid.removeprefix("docker:")
+
+    @property
+    def content_images(self) -> tuple[str, ...]:
+        """The local images with the content of mounted secrets."""
+        return tuple(each.image for each in self.secrets if each.image)
+
+    @property
+    def shared_volumes(self) -> set[str]:
+        """The volumes for which a secret mount permits several writers."""
+        return {self.volume_at(each.target).partition(":")[0] for each in self.secrets if each.shared}
+
+    def volume_at(self, target: str) -> str:
+        """Return the entry of `data_volumes` that mounts a named volume at exactly `target`, or ""."""
+        named = (each for each in self.data_volumes if not each.startswith("/"))
+        return next((each for each in named if each.split(":")[1:2] == [target]), "")
 
     @property
     def named_volumes(self) -> tuple[str, ...]:

@@ -179,14 +179,12 @@ EXAMPLES = {
         "note /etc/app",
         "up change again",
         files={"conf/app.conf": "a\n"},
-        differs="a relative path with files",
     ),
     "large": Example(
         "app: {<<: *idle, volumes: ['./initdb:/initdb:ro']}",
         "ls /initdb",
         "dump.sql",
         files={"initdb/dump.sql": "x" * 600_000},
-        differs="a relative path over 500 KiB",
     ),
     "numbers": Example("app: {<<: *idle, environment: {VERSION: 1.10}}", differs="`1.10` in `environment`"),
     "numbered": Example(

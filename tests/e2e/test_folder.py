@@ -1,48 +1,86 @@
-"""A project's files reach another host: copies follow their files, and data is filled once.
+"""A project's files reach other hosts, follow its releases, and never replace data.
 
-The project is in /run, which hosts of the lab do not share.
+The project is in /run of h1, which runs no containers; hosts of the lab do not share that folder.
 """
 
-from collections.abc import Iterator
+import json
+from collections.abc import Callable, Iterator
 
 import pytest
 
 from scripts.demolib.cluster import Cluster
+from tests.e2e.test_database import cluster as cluster
 
-FILE = """
-services:
-  web:
-    image: busybox:latest
-    init: true
-    user: "1000"
-    command: sh -c '/etc/tools/show; touch /etc/tools/x; echo ran >> /config/log; echo row >> /app.db; exec sleep 9999'
-    volumes: [./app.conf:/etc/app.conf, ./tools:/etc/tools, ./config:/config, ./app.db:/app.db]
-"""
-MAKE = """
-mkdir -p /run/folder/tools /run/folder/config && cd /run/folder && printf %s "$0" > compose.yaml
-printf '#!/bin/sh\\ncat /etc/app.conf /config/log /app.db\\n' > tools/show && chmod +x tools/show
-echo first > app.conf && echo seeded > config/log && touch app.db && chown -R 1000 config app.db
-"""
+pytestmark = pytest.mark.tier(4)
 
-
-def run(cluster: Cluster, line: str) -> str:
-    return cluster.lab.exec("h2", ["sh", "-ec", f"cd /run/folder; {line}"], timeout=300).stdout
+Shell = Callable[[str], str]
+IDLE = {"image": "busybox:latest", "command": ["pause"], "stop_grace_period": "1s"}
+UP, WEB = "node compose up -d >&2", "node compose exec -T web"
 
 
 @pytest.fixture
-def folder(cluster: Cluster) -> Iterator[Cluster]:
-    cluster.lab.exec("h2", ["sh", "-ec", MAKE, FILE])
-    yield cluster
-    run(cluster, "node compose rm -f; node stack rm folder --yes")
-    for host in ("h1", "h2"):
-        cluster.lab.exec(host, ["rm", "-r", "/run/folder"])
+def run(cluster: Cluster) -> Iterator[Shell]:
+    """A shell in the project's folder, with a key that has no privileges on hosts."""
+    key = json.loads(cluster.node("h1", "apikey", "create", "member", "--env", "Default", "--json"))
+    keys = f"RANCHER_ACCESS_KEY={key['publicValue']} RANCHER_SECRET_KEY={key['secretValue']}"
+
+    def run(line: str) -> str:
+        script = f"export {keys} RANCHER_URL=http://h1:8080; mkdir -p /run/ann/shop; cd /run/ann/shop; {line}"
+        return cluster.lab.exec("h1", ["sh", "-ec", script], timeout=200).stdout.strip()
+
+    yield run
+    run("node compose down -v --yes; node stack rm shop --yes; rm -r /run/ann")
+    assert "shop_" not in cluster.node("h1", "volume", "ls")
 
 
-@pytest.mark.tier(4)
-def test_copies_follow_their_files_and_data_is_filled_once(folder: Cluster) -> None:
-    run(folder, "node compose up -d --on h1; node compose diff")
-    assert "Read-only file system" in run(folder, "node compose logs 2>&1")
-    run(folder, "echo second > app.conf; echo other > config/log; node compose up -d -u -c --force-upgrade")
-    shown = run(folder, "node compose logs").replace("folder_web_1 | ", "")
-    assert "second\nseeded\nran\n" in shown
-    assert "ran\nrow\n" in shown
+def describe(run: Shell, **services: object) -> None:
+    run(f"echo '{json.dumps({'services': services})}' > compose.yaml")
+
+
+def volume_of(run: Shell, path: str) -> str:
+    return run(f"node volume ls | grep -o 'shop_{path}[.][0-9a-f]*' | head -1")
+
+
+def test_database_keeps_its_rows_from_another_checkout(run: Shell) -> None:
+    server = {
+        "image": "postgres:17-alpine",
+        "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGUSER": "postgres"},
+        "volumes": ["./pgdata:/var/lib/postgresql/data", "./initdb:/docker-entrypoint-initdb.d"],
+        "healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "start_period": "2m"},
+    }
+    describe(run, db=server)
+    sql = "node compose exec -T db psql -Atc"
+    run("mkdir initdb; (echo 'CREATE TABLE t (n int); COPY t FROM stdin;'; seq 200000) > initdb/dump.sql")
+    run(f"{UP}; {sql} 'INSERT INTO t VALUES (0)'")
+    run("mkdir ../bob; cp -r . ../bob/shop; cd ../bob/shop; chown -R 1001 .; chmod -R g+w .; node compose diff")
+    said = run("cd ../bob/shop; mkdir pgdata; echo 9 > pgdata/stale; node compose up -d 2>&1 || echo refused")
+    assert "are not applied to /var/lib/postgresql/data" in said
+    assert said.endswith("refused")
+    assert run(f"{UP}; {sql} 'SELECT count(*) FROM t'") == "200001"
+
+
+def test_files_follow_releases_and_moves_and_keep_what_was_written(cluster: Cluster, run: Shell) -> None:
+    mounts = ["./app.conf:/app.conf", "./conf:/conf", "./app.db:/app.db", "./site:/site:ro", "./site/up:/up"]
+    describe(run, web=IDLE | {"user": "nobody", "volumes": [*mounts, "./large:/large:ro"]})
+    edit, show = "| tee app.conf conf/a site/a", f"{WEB} cat /app.conf /conf/a /site/link /app.db /conf/b /site/up/c"
+    run(f"mkdir conf site; touch app.db; ln -s a site/link; seq 200000 | tee large > conf/large; echo 1 {edit}; {UP}")
+    run(f"{WEB} sh -ec 'echo x | tee /app.db /conf/b /up/c; cmp /large /conf/large; ! touch /site/x'")
+    home = cluster.host_of(cluster.find("shop_web_1"))
+    cluster.node("h1", "volume", "move", volume_of(run, "conf"), other := "h2" if home == "h3" else "h3", "--yes")
+    assert cluster.host_of(cluster.find("shop_web_1")) == other
+    run(f"echo 2 {edit}; {UP}")
+    assert run(show).split() == [*"222xxx"]
+    run("node stack rollback shop --yes")
+    assert run(show).split() == [*"111xxx"]
+    run(f"{UP} --upgrade; {UP} --rollback")
+    assert run(show).split() == [*"111xxx"]
+    assert "a container has written it" in run("echo new > app.db; ! node compose up -d 2>&1")
+    assert run(show).split() == [*"222xxx"]
+
+
+def test_replicas_share_a_file_and_a_link_in_its_volume_leads_nowhere(run: Shell) -> None:
+    describe(run, web=IDLE | {"volumes": ["./app.conf:/app.conf"]})
+    run(f"echo 1 > app.conf; {UP}; node compose scale web=2; echo 2 > app.conf; {UP}")
+    run(f"{WEB} sh -ec 'cd /.corral/*; ln -sf /etc/passwd file'")
+    assert run(f"{WEB} cat /app.conf") == "2"
+    assert "something else in the place" in run("node compose stop; ! node compose start -d --wait-timeout 5 2>&1")

@@ -160,13 +160,15 @@ SECRET_MOUNT = Definition(
     plural="secretMounts",
     fields={
         "gid": define("int", CREATE, default=0, min=0, max=MAX_UID),
+        "image": define("string", CREATE, max_length=255, description="the local image with large, encrypted content"),
         "kind": define(
             "enum",
             CREATE,
-            options=("file", "folder", "seed"),
+            options=("file", "folder", "seed", "project-file", "project-folder"),
             description=(
                 "how the secret is delivered: a `file` or `folder` is mounted read-only; a `seed` is unpacked at "
-                "`target` on the host if nothing is there.  For `folder` and `seed`, the secret is an archive "
+                "`target` on the host if nothing is there.  For `folder` and `seed`, the secret is an archive.  "
+                "A `project-file` or `project-folder` updates the named volume at `target`, or is a read-only copy "
                 "(docs/projects.md)"
             ),
         ),
@@ -186,6 +188,7 @@ SECRET_MOUNT = Definition(
             valid_chars=NAME_CHARS,
             description="the name of the secret",
         ),
+        "shared": define("boolean", CREATE, description="whether several containers may write to the mount's volume"),
         "target": define(
             "string",
             CREATE | REQUIRED,

@@ -24,7 +24,7 @@ def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[s
     users: dict[str, set[str]] = {}
     for row, launch, build in image_uses(state, environment_id):
         copy = local_reference(COPY, build.id) if build and build.id and not build.digest else None
-        if reference := launch.image if is_local(launch.image) else copy:
+        for reference in filter(None, (launch.image if is_local(launch.image) else copy, *launch.content_images)):
             user = state.services.get(row.service_id or 0, row) if isinstance(row, Container) else row
             name = user.title if isinstance(user, Container) else f"{state.stacks[user.stack_id].name}/{user.name}"
             users.setdefault(reference, set()).add(name)
@@ -41,7 +41,8 @@ def find_unpullable_builds(state: State, environment_id: int) -> Steps[set[str]]
     for service in state.services.values():
         if service.environment_id == environment_id and service.removed is None:
             for version in versions_of(service):
-                found |= {each.image for each in launches_of(version.launch, version.sidekicks) if is_local(each.image)}
+                for each in launches_of(version.launch, version.sidekicks):
+                    found.update(filter(is_local, (each.image, *each.content_images)))
                 found |= {build.id for image, build in version.builds.items() if not (build.digest or is_local(image))}
         yield
     return found

@@ -59,12 +59,12 @@ async def open_referenced(sealed: SealedFiles | None, seal_private: bytes) -> di
 async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[str, str]) -> SecretFiles:
     """Decrypt the files to mount into a container. Raises EngineError.
 
-    In mounts of the kind `file`, references are replaced by `values`, the result of `open_referenced`.
+    In single files, references are replaced by `values`, the result of `open_referenced`.
     """
     files, expander = [], Expander(values)
     for file in sealed.files:
         content = _open(file, seal_private)
-        if values and file.mount.kind == "file":
+        if values and file.mount.kind in ("file", "project-file") and not file.mount.image:
             with _as_engine_error():
                 content = expander.expand(content.decode(errors="surrogateescape")).encode(errors="surrogateescape")
         files.append((file.mount, content))

@@ -20,7 +20,7 @@ from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
-from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, drop_unused_copies, report_data_hosts
+from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
 from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.loading import load_with_stack
 from node.cli.compose.report import Report, render_planned
@@ -152,7 +152,7 @@ def _load_deployment(
     for warning in project.warnings if warns else ():
         report.warn(warning)
     if warns:
-        project = adapt_to_cluster(project, stack, report, where)
+        project = adapt_to_cluster(project, stack, report, where, uploads=deploys)
         project = with_revisions(project, stack, is_release=releases and not project.is_legacy)
     return Deployment(project, stack, report)
 
@@ -306,9 +306,9 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         plan = deployment.plan(services, replace(options, new_builds=outdated))
     apply = deployment.release if options.is_release else deployment.up
     apply(plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None)
-    report_data_hosts(deployment.project, deployment.stack, deployment.report)
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
+    check_files_arrived(deployment.project, deployment.stack, names)
     _finish(deployment, choose_services(deployment.project, services), follows=not detach)
 
 

@@ -23,6 +23,7 @@ from node.cli.options import connection_options, progress_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 from node.cli.volume_names import list_volumes
+from node.compose.beside import relative_volumes
 from node.compose.project import named_volumes, service_name
 from node.state.rules.affinity import ON_LABEL
 from node.state.units import PRIMARY_LAUNCH_CONFIG
@@ -140,7 +141,8 @@ def _deletable_volumes(deployment: Deployment, names: Sequence[str]) -> Iterator
     project, stack = deployment.project, deployment.stack
     stack.refresh(with_containers=True)
     leaving = {each["id"] for row in stack.rows(names) for each in (row, *(row.get("instances") or ()))}
-    own = project.own_volumes & named_volumes(each.config for name, each in project.services.items() if name in names)
+    configs = [each.config for name, each in project.services.items() if name in names]
+    own = (project.own_volumes & named_volumes(configs)) | relative_volumes(project, configs)
     for each in list_volumes(stack.session):
         users = {user["id"] for user in each.row["usedBy"]}
         if each.row["externalId"] and (each.row["name"] in own or (each.row["name"] is None and users & leaving)):

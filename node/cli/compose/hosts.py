@@ -1,18 +1,15 @@
 """Adapts a compose project written for one machine to the cluster: host pinning and relative bind mounts.
 
-Pinning keeps all services of the stack (the deployed project) on one host. A bind mount of a path in the project's
-folder is handled in one of three ways: it is mounted in place, it is uploaded as a read-only *copy*, or it becomes
-writable *data* on a host. The initial contents of such data are uploaded as a *seed*. Copies and seeds are stored as
-secrets.
+Pinning keeps all services of the stack (the deployed project) on one host. node.compose.beside decides what becomes
+of relative paths.
 """
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import NamedTuple
 
-from node.cli.compose.packing import read_local_path
+from node.cli.compose.packing import Packer, kind_of
 from node.cli.compose.report import Report
 from node.cli.compose.revisions import base_name, own_secrets
 from node.cli.compose.stack import RemoteStack
@@ -20,17 +17,25 @@ from node.cli.errors import CliError
 from node.cli.names import REMOVED_STATES
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, own_member
-from node.compose.beside import SECRET_NAME, MountContext, RelativeMount, RelativeMountError, plan_relative_mounts
+from node.compose.beside import (
+    SECRET_NAME,
+    MountContext,
+    RelativeMount,
+    RelativeMountError,
+    may_be_checkout_of,
+    plan_relative_mounts,
+)
 from node.compose.pinning import find_host_dependencies, host_of, pin_project
 from node.compose.project import Project
 from node.model import LaunchConfig, RefusedError, ServiceConfig
+from node.model.file_trees import MAGIC, NOT_UPDATED
 from node.state.resources.volumes import is_folder, is_system_path, local_data, may_lose_data
 from node.state.rules.affinity import ON_LABEL
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
 ORPHANED_AFTER = 3600
-"""Age in seconds from which a copy or seed is deleted if its stack does not exist.
+"""Age in seconds from which a secret with project files is deleted if its stack does not exist.
 
 A younger one may belong to a first `up` that has not created the stack yet.
 """
@@ -55,11 +60,13 @@ KEEP_PINNING = HostPinning()
 """No pinning option was given: the stack stays pinned or unpinned as it is."""
 
 
-def adapt_to_cluster(project: Project, stack: RemoteStack, report: Report, where: HostPinning) -> Project:
+def adapt_to_cluster(
+    project: Project, stack: RemoteStack, report: Report, where: HostPinning, *, uploads: bool
+) -> Project:
     """Return the project pinned as `where` asks, and with its relative bind mounts resolved.
 
-    Logs how each path is mounted. Raises CliError if the pinning is impossible or would separate a service from its
-    data, or if a path cannot be mounted.
+    Logs how each path is mounted. With `uploads`, large content is sent to a host. Raises CliError if the pinning is
+    impossible or would separate a service from its data, or if a path cannot be mounted.
     """
     session = stack.session
     if host := _choose_host(project, stack, where):
@@ -72,10 +79,11 @@ def adapt_to_cluster(project: Project, stack: RemoteStack, report: Report, where
         return project
     named = {host_of(each.config) for each in project.services.values() if each.config.launch.image}
     around = MountContext(
-        read_path=lambda path: read_local_path(path, report.warn),
-        running=_launches(stack.configs()),
-        left_on_hosts=lambda: {row["name"] for row in session.list("volume", removed_null="")},
-        is_here=bool(host) and named == {host} and host == _own_host(session),
+        kind_of=kind_of,
+        pack=Packer(session, report, project.name, uploads).pack,
+        running=stack.configs(),
+        on_hosts={row["name"] for row in session.list("volume", removed_null="") if row["name"]},
+        is_here=where.here and named == {host},
     )
     try:
         project, found = plan_relative_mounts(project, around)
@@ -85,10 +93,11 @@ def adapt_to_cluster(project: Project, stack: RemoteStack, report: Report, where
         raise CliError(clean(error.args[0]), try_=clean(error.args[1])) from None
     except RefusedError as error:
         raise CliError("the files beside the compose file cannot travel", clean(error.refused.message)) from None
-    _report_mounts(found, stack, report, host)
-    # A seed is used once, and a new value would restart containers for nothing.
-    planted = {each.secret: None for each in found if each.has_seed and each.is_running}
-    return replace(project, secrets={**project.secrets, **planted})
+    for each in found:
+        report.info(clean(_describe(each)))
+        for warning in _warnings(each, around, is_in_place=bool(host) and host == _own_host(session)):
+            report.warn(clean(warning))
+    return project
 
 
 def _launches(configs: Sequence[ServiceConfig]) -> list[LaunchConfig]:
@@ -154,70 +163,49 @@ def _hosts_of(stack: RemoteStack) -> dict[str, set[str]]:
     return found
 
 
-def _hosts_by_path(stack: RemoteStack) -> Mapping[str, str]:
-    """Return the hosts on which containers of the stack have each path."""
-    hosts, found = _hosts_of(stack), dict[str, set[str]]()
-    for config in stack.configs():
-        for text in (text for launch in _launches([config]) for text in launch.data_volumes):
-            found.setdefault(text.partition(":")[0], set()).update(hosts[config.name])
-    return {path: ", ".join(sorted(names)) for path, names in found.items()}
-
-
-def _report_mounts(found: Sequence[RelativeMount], stack: RemoteStack, report: Report, host: str) -> None:
-    """Report how each path is mounted, and warn of surprising cases."""
-    homes, own, names = _hosts_by_path(stack), _own_host(stack.session), [*_hosts(stack.session).values()]
-    host = names[0] if len(names) == 1 else host
-    for each in found:
-        home = homes.get(each.path) or host
-        # On this machine the containers mount the project's folder itself, so local changes are their own writes.
-        is_in_place = each.way == "data" and own and home == own
-        report.info(_describe(replace(each, way="in place") if is_in_place else each, home))
-        for warning in () if is_in_place else _warnings(each, stack):
-            report.warn(warning)
-        if each.way == "data" and each.is_written and not host and is_system_path(each.path):
-            why = f"{each.path} is among each host's own files, so containers may move and start without it"
-            report.warn(f"{why}: put the project below /srv or /home, or use `up --on HOST`")
-
-
-def _describe(each: RelativeMount, host: str) -> str:
-    if each.way == "copy":
-        hint = f"; if containers write to it, say `x-corral: {{data: [{each.shown}]}}`" if each.is_written else ""
+def _describe(each: RelativeMount) -> str:
+    if not each.source:
+        hint = "; `:rw` makes it writable" if each.is_written and not each.declared_as else ""
         return f"{each.shown} travels as a read-only copy{hint}"
-    place = f"{each.path} on {host or 'the host of its first container'}"
-    if each.way == "in place":
-        return f"{each.shown} is mounted in place: {place}"
-    is_filled = each.has_seed and not each.is_running and (each.local.kind == "file" or len(each.local.entries) > 1)
-    return f"{each.shown} is data: {place}" + (", filled from here unless the host has it" if is_filled else "")
+    if is_folder(each.source):
+        return f"{each.shown} is mounted in place: {each.source} of its host"
+    hint = "; if nothing writes to it, add `:ro`" if each.value and each.value != MAGIC else ""
+    return f"{each.shown} is the volume {each.source}, so its containers stay on one host and stop for upgrades{hint}"
 
 
-def _warnings(each: RelativeMount, stack: RemoteStack) -> Iterator[str]:
-    if each.way != "data":
+def _warnings(each: RelativeMount, around: MountContext, *, is_in_place: bool) -> Iterator[str]:
+    if is_folder(each.source):
+        if each.kind != "missing" and not (is_in_place and each.source == each.path):
+            bring = f"`node cp` brings files there, and `x-corral: {{copy: [{each.shown}]}}` makes it a read-only copy"
+            yield f"{each.shown} stays what its host has, and nothing travels: {bring}"
+    elif not each.source and each.kind == "missing":
+        yield f"{each.shown} is missing here, so it is an empty folder"
+    elif each.source and each.source not in around.on_hosts:
+        for left in sorted(name for name in around.on_hosts if may_be_checkout_of(name, each))[:3]:
+            yield f"{each.shown} starts without the data that a host has in {left}: to use that, mount it by this path"
+
+
+def check_files_arrived(project: Project, stack: RemoteStack, names: Sequence[str]) -> None:
+    """Raise CliError if data has kept a change of the project's files from a container of the services `names`."""
+    if not project.relative_mounts:
         return
-    bring = f"`node cp {each.shown}{'/.' if each.local.kind == 'folder' else ''} CONTAINER:PATH` brings it there"
-    follow = f"{bring}; `x-corral: {{copy: [{each.shown}]}}` makes it a read-only copy that follows each change"
-    has_content = each.local.kind == "file" or len(each.local.entries) > 1
-    if each.local.obstacle:
-        in_place = "on a host, `up --here` mounts it in place"
-        yield f"{each.shown} {each.local.obstacle}, so what is in it here does not travel: {bring}; {in_place}"
-    elif each.local.kind == "missing" and not each.declared_as and (each.looks_like_file or not each.is_written):
-        yield f"{each.shown} is missing here, so it is an empty folder unless its host or another container fills it"
-    elif has_content and not each.has_seed:
-        yield f"{each.shown} stays what its host has, and what is in it here does not travel: {follow}"
-    elif has_content and each.is_running and not stack.has_value(each.secret, each.value):
-        yield f"{each.shown} has changed here, but it is data, which only travels once: {follow}"
-
-
-def report_data_hosts(project: Project, stack: RemoteStack, report: Report) -> None:
-    """Print which hosts hold the data of each path that is mounted from the project's folder."""
-    launches = _launches([each.config for each in project.services.values()])
-    paths = sorted({path for launch in launches for path in local_data(launch) if path in project.relative_mounts})
-    homes = _hosts_by_path(stack) if paths else {}
-    for path in filter(homes.get, paths):
-        report.info(f"The data of {path} is on {homes[path]}")
+    stack.refresh(with_containers=True)
+    for name in filter(project.services.get, names):
+        row = stack.require(name)
+        mounts = (each for launch in _launches([project.services[name].config]) for each in launch.secrets)
+        signs = [f"{NOT_UPDATED}{each.target}:" for each in mounts if project.secrets.get(each.name) is not None]
+        for container in (each for each in row.get("instances") or () if each["state"] not in REMOVED_STATES):
+            if any(sign in (container.get("transitioningMessage") or "") for sign in signs):
+                advice = (
+                    "to keep the data, list the path under `x-corral: {data: […]}`; to replace it, make that file equal"
+                    " to yours with `node compose exec`, and run `up --force-recreate`"
+                )
+                what = f"service {name} is deployed, but with its earlier files"
+                raise CliError(what, clean(container["transitioningMessage"]), advice)
 
 
 def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> None:
-    """Delete the uploaded files (copies and seeds) and revisions of secrets that neither stack nor releases use.
+    """Delete the uploaded files and revisions of secrets that neither stack nor releases use.
 
     The files of stacks that no longer exist are deleted too, once they are ORPHANED_AFTER seconds old.
     """
@@ -225,7 +213,7 @@ def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> 
     used = {mount.name for launch in _launches(stack.configs()) for mount in launch.secrets} | {*project.secrets}
     bases, rows = {base_name(each) for each in own_secrets(project)}, session.list("secret")
     made = [(match[1], row) for row in rows if (match := SECRET_NAME.fullmatch(base_name(row["name"])))]
-    made += [(project.name, row) for row in rows if base_name(row["name"]) in bases and ".copy." not in row["name"]]
+    made += [(project.name, row) for row in rows if base_name(row["name"]) in bases and (project.name, row) not in made]
     good = (each for each in (stack.releases() if made else ()) if each["state"] == "succeeded")
     used.update(name for release in good for each in release["services"] for name in each["secrets"])
     stacks = {row["name"].lower() for row in session.list("stack", removed_null="")} if made else set()

@@ -1,64 +1,185 @@
-"""Reads a local file or small folder into archive entries, for upload to the hosts that mount it."""
+"""Packs a file or folder of the project, and uploads content that is too large for a secret as a local image.
 
+Every member of an environment can read its images. So an image has the content encrypted, and the secret has the key.
+"""
+
+import hashlib
+import io
+import json
 import os
-import stat
-from collections.abc import Callable, Iterator
+import tarfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
+from typing import IO
 
-from node.compose.beside import LocalPath
-from node.model.folder_archives import MAX_ENTRIES, ArchiveEntry, read_archive, write_archive
+import msgspec
+
+from node.cli.compose.report import Report
+from node.cli.local_images import ImageInventory, add_image
+from node.cli.session import ApiSession
+from node.compose.beside import PackedPath, PathKind, RelativeMountError
+from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, PAYLOAD_NAME, RECORD_NAME, TreeEntry
+from node.model.folder_archives import ArchiveEntry, read_archive, write_archive
+from node.model.local_images import local_reference
+from node.plan.host.image_archives import tar_header
 from node.state.secrets import MAX_VALUE_BYTES
 
 EXCLUDED_NAMES = frozenset({
-    ".git", ".hg", ".svn", ".bzr", ".jj", ".gitignore", ".gitkeep", ".keep", ".DS_Store", "__pycache__",
+    ".git", ".hg", ".svn", ".bzr", ".jj", ".gitignore", ".gitkeep", ".keep", ".DS_Store", "__pycache__", RECORD_NAME,
 })  # fmt: skip
 """File and folder names that are not uploaded with their parent folder."""
+CHUNK_BYTES = 1 << 20
 
 
-def read_local_path(path: str, warn: Callable[[str], None]) -> LocalPath:
-    """Read the file or folder at `path` into a LocalPath with its kind and its archive entries.
-
-    If it is too large, unreadable or otherwise unfit for upload, the result has no entries and its `obstacle` says why.
-    Special files, and symlinks to anything but a file inside the folder, are skipped and reported to `warn`.
-    """
+def kind_of(path: str) -> PathKind:
+    """Return what this machine has at `path`, following links."""
     if not os.path.exists(path):
-        return LocalPath("missing")
-    if not os.path.isfile(path) and not os.path.isdir(path):
-        return LocalPath("other", obstacle="is neither a file nor a folder")
-    root = Path(path).resolve()
-    entries, size, skipped, obstacle = list[ArchiveEntry](), 0, list[str](), ""
-    try:
-        for each in _walk(root, root, skipped):
-            entries.append(each)
-            size += len(each.content or b"")
-            if size > MAX_VALUE_BYTES or len(entries) > MAX_ENTRIES:
-                break
-        if len(entries) > MAX_ENTRIES:
-            obstacle = f"has more than {MAX_ENTRIES} files"
-        elif len(archive := write_archive(entries)) > MAX_VALUE_BYTES:
-            obstacle = f"has more than {MAX_VALUE_BYTES >> 10} KiB"
-        else:
-            read_archive(archive)
-    except OSError as error:
-        obstacle = f"cannot be read ({error.filename}: {error.strerror})"
-    except (ValueError, RecursionError):
-        obstacle = "has names or owners that cannot travel"
-    if skipped and not obstacle:
-        warn(f"{path} travels without {', '.join(skipped[:5])}: of links, only those to its own files travel")
-    return LocalPath("folder" if root.is_dir() else "file", () if obstacle else entries, obstacle)
+        return "missing"
+    return "file" if os.path.isfile(path) else "folder" if os.path.isdir(path) else "other"
 
 
-def _walk(root: Path, path: Path, skipped: list[str]) -> Iterator[ArchiveEntry]:
-    name = "" if path == root else path.relative_to(root).as_posix()
-    is_own_file = path.is_file() and (not path.is_symlink() or path.resolve().is_relative_to(root))
-    if not is_own_file and (path.is_symlink() or not path.is_dir()):
-        skipped.append(name)
+@dataclass
+class Packer:
+    """Packs the paths of one stack. Without `uploads`, it only computes the names of images."""
+
+    session: ApiSession
+    report: Report
+    stack: str
+    uploads: bool
+
+    def pack(self, path: str, mount_points: Mapping[str, PathKind]) -> PackedPath:
+        """Pack a file or folder, with empty entries at the paths `mount_points`. Raises RelativeMountError."""
+        root, digest, head, size = Path(path), hashlib.sha256(), io.BytesIO(), 0
+        try:
+            for chunk in read_content(root, mount_points):
+                digest.update(chunk)
+                if (size := size + len(chunk)) <= MAX_VALUE_BYTES:
+                    head.write(chunk)
+            mode = _mode_of(root)
+            if size <= MAX_VALUE_BYTES:
+                return PackedPath(head.getvalue(), mode, entries=() if mount_points else _plain_entries(root))
+            return PackedPath(digest.digest(), mode, self._image(_Layer(root, mount_points, digest.digest(), size)))
+        except (OSError, ValueError) as error:
+            advice = (
+                "move it out of the project if the stack does not need it; `up --here` on a host mounts it in place"
+            )
+            raise RelativeMountError(f"{path} cannot be packed: {error}", advice) from None
+
+    @cached_property
+    def _inventory(self) -> ImageInventory:
+        return ImageInventory.ask(self.session)
+
+    def _image(self, layer: "_Layer") -> str:
+        """Return the reference of the image with this layer, and upload it if no host has it."""
+        name, digest, size = f"{self.stack}/files", hashlib.sha256(), 0
+        for chunk in layer:
+            digest.update(chunk)
+            size += len(chunk)
+        host_id = self._inventory.pick_host(name)
+        rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest.hexdigest()}"]}
+        platform = {"architecture": self._inventory.architectures[host_id], "os": "linux"}
+        config = json.dumps({**platform, "config": {}, "rootfs": rootfs}).encode()
+        image_id, layer_path = hashlib.sha256(config).hexdigest(), f"{digest.hexdigest()}/layer.tar"
+        manifest = json.dumps([{"Config": f"{image_id}.json", "Layers": [layer_path]}]).encode()
+
+        def write(out: IO[bytes]) -> None:
+            out.write(tar_header(layer_path, size))
+            out.writelines(layer)
+            for path, content in ((f"{image_id}.json", config), ("manifest.json", manifest)):
+                out.write(tar_header(path, len(content)) + content + bytes(-len(content) % tarfile.BLOCKSIZE))
+            out.write(bytes(2 * tarfile.BLOCKSIZE))
+
+        reference = local_reference(name, image_id)
+        if not self.uploads or any(each["image"] == reference for each in self._inventory.images):
+            return reference
+        self.report.info(f"Uploading {layer.root}")
+        return add_image(self.session, host_id, "loadimage", {"name": name}, write)
+
+
+@dataclass(frozen=True, slots=True)
+class _Layer:
+    """The chunks of an image layer with encrypted content. Each iteration reads the files again."""
+
+    root: Path
+    mount_points: Mapping[str, PathKind]
+    key: bytes
+    size_bytes: int
+
+    def __iter__(self) -> Iterator[bytes]:
+        from protocol.seal import content_cipher  # Most commands need not load cryptography.
+
+        encrypt, digest = content_cipher(self.key), hashlib.sha256()
+        yield tar_header(PAYLOAD_NAME, self.size_bytes)
+        for chunk in read_content(self.root, self.mount_points):
+            digest.update(chunk)
+            yield encrypt(chunk)
+        if digest.digest() != self.key:
+            raise ValueError("it has changed while it was read")
+        yield bytes(-self.size_bytes % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
+
+
+def read_content(root: Path, mount_points: Mapping[str, PathKind]) -> Iterator[bytes]:
+    """Yield the bytes of a file, or the archive of a folder. Raises OSError and ValueError."""
+    if root.is_file():
+        yield from _read(root, root.stat().st_size)
         return
-    found, content = path.stat(), None
-    if is_own_file:
-        with path.open("rb") as file:
-            content = file.read(MAX_VALUE_BYTES + 1)
-    yield ArchiveEntry(name, stat.S_IMODE(found.st_mode) & 0o777, found.st_uid, found.st_gid, content)
-    for child in () if is_own_file else sorted(path.iterdir()):
-        if child.name not in EXCLUDED_NAMES:
-            yield from _walk(root, child, skipped)
+    yield MAGIC
+    left = MAX_HEADER_BYTES
+    for entry in _walk(root, root, mount_points):
+        yield (line := msgspec.json.encode(entry) + b"\n")
+        if (left := left - len(line)) < 0:
+            raise ValueError("it has too many files")
+        if entry.kind == "link":
+            yield os.readlink(bytes(root / entry.path))
+        elif entry.size_bytes:
+            yield from _read(root / entry.path, entry.size_bytes)
+
+
+def _read(path: Path, size_bytes: int) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        yield from iter(lambda: file.read(CHUNK_BYTES), b"")
+        if file.tell() != size_bytes:
+            raise ValueError(f"{path} has changed while it was read")
+
+
+def _mode_of(path: Path) -> int:
+    """Return permission bits that are equal under the usual umasks. Private and world-writable files stay so."""
+    mode = path.stat().st_mode if path.exists() else 0o755
+    kept = 0o777 if mode & 0o002 else 0o755 if mode & 0o077 else 0o700
+    return kept if mode & 0o100 else kept & 0o666
+
+
+def _walk(root: Path, folder: Path, mount_points: Mapping[str, PathKind]) -> Iterator[TreeEntry]:
+    """Yield the entries below `folder`, parents first, without sockets, pipes and devices."""
+    names = {*os.listdir(folder)} - EXCLUDED_NAMES if folder.exists() else set()
+    names |= {each.relative_to(folder).parts[0] for each in map(Path, mount_points) if folder in each.parents}
+    for path in (folder / each for each in sorted(names)):
+        name = path.relative_to(root).as_posix()
+        if kind := mount_points.get(str(path)):
+            yield TreeEntry(name, "file" if kind == "file" else "folder", 0o755)
+        elif path.is_symlink():
+            yield TreeEntry(name, "link", 0o777, len(os.readlink(bytes(path))))
+        elif path.is_file():
+            yield TreeEntry(name, "file", _mode_of(path), path.stat().st_size)
+        elif kind_of(str(path)) != "other":
+            yield TreeEntry(name, "folder", _mode_of(path))
+            yield from _walk(root, path, mount_points)
+
+
+def _plain_entries(root: Path) -> list[ArchiveEntry]:
+    """Return a small path in the format of node.model.folder_archives; nothing if that cannot express it."""
+    below = [*_walk(root, root, {})] if root.is_dir() else []
+    if any(each.kind == "link" for each in below):
+        return []
+    entries = []
+    for name in ("", *(each.path for each in below)):
+        found, content = (root / name).stat(), (root / name).read_bytes() if (root / name).is_file() else None
+        uid, gid = (0, 0) if found.st_mode & 0o004 else (found.st_uid, found.st_gid)
+        entries.append(ArchiveEntry(name, found.st_mode & 0o755, uid, gid, content))
+    with suppress(ValueError):
+        if len(archive := write_archive(entries)) <= MAX_VALUE_BYTES:
+            return read_archive(archive)
+    return []

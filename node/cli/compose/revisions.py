@@ -26,21 +26,22 @@ def _revision(secret: str) -> int:
 
 def own_secrets(project: Project) -> dict[str, bytes]:
     """Return the values that the project gives to secrets of its own stack, by name."""
-    prefixes = (f"{project.name}_", f"{project.name}.copy.")
+    prefixes = (f"{project.name}_", f"{project.name}.copy.", f"{project.name}.files.")
     return {name: value for name, value in project.secrets.items() if value is not None and name.startswith(prefixes)}
 
 
 def with_revisions(project: Project, stack: RemoteStack, *, is_release: bool) -> Project:
     """Return the project with the names under which the cluster has, or will have, the values of its secrets.
 
-    Outside a release, a changed value replaces that of the revision in use.
+    Outside a release, a changed value replaces that of the revision in use, except for project files, whose key must
+    stay as long as their image.
     """
     launches = (launch for each in stack.configs() for launch in launches_of(each.launch, each.sidekicks))
     in_use, names = {name for launch in launches for name in launch.secret_names}, {}
     for name, value in own_secrets(project).items():
         known = [each for each in stack.secrets if name in (each, base_name(each))]
         known.sort(key=lambda each: (each in in_use, _revision(each)), reverse=True)
-        if known and is_release:
+        if known and (is_release or name.startswith(f"{project.name}.files.")):
             new = f"{name}.r{max(map(_revision, known)) + 1}"
             names[name] = next((each for each in known if stack.has_value(each, value)), new)
         elif known:

@@ -736,7 +736,7 @@ def observe(
         status="error" if has_failed else there.status,
         external_id=there.external_id,
         exit_code=NO_PROGRAM if has_failed and attempt.error_code == "no-program" else exit_code,
-        message=message or warning,
+        message="; ".join(filter(None, (message or warning, there.warning[:MAX_MESSAGE]))) or None,
         started=there.started,
         starts=count_starts(row, there),
         paused=there.is_paused,

@@ -168,7 +168,8 @@ class Twins:
         launch, service = row.launch, self._state.services.get(row.service_id or 0)
         if service and contested_volume(service, self._shared, stack=self._state.stacks[service.stack_id].name):
             return {}
-        return {self._location(row, name): name for name, writes in sources_of(launch).items() if writes}
+        written = (name for name, writes in sources_of(launch).items() if writes and name not in launch.shared_volumes)
+        return {self._location(row, name): name for name in written}
 
     def _location(self, row: Container, name: str) -> object:
         if is_on_network(row.launch, name):

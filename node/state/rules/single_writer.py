@@ -57,8 +57,9 @@ def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, st
     is_pinned = any(each.requested_host_id is not None for each in launches)
     spreads = not is_pinned and has_data_per_host(launches, f"{stack}/{service.name}")
     for launch in (each for each in launches if not may_lose_data(each)):
-        per_host = {name for name in local_data(launch) if not is_within(name, shared)} if spreads else ()
-        if name := next((name for name, writes in sources_of(launch).items() if writes and name not in per_host), None):
+        exempt = {name for name in local_data(launch) if not is_within(name, shared)} if spreads else set()
+        exempt |= launch.shared_volumes
+        if name := next((name for name, writes in sources_of(launch).items() if writes and name not in exempt), None):
             return name[:MAX_NAME]
     return None
 

@@ -11,6 +11,8 @@ from msgspec.structs import replace
 
 from node.commands import CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Container, Done, LaunchConfig, RefusedError, Secret, SecretMount, Service, Stack, State
+from node.model.images import image_name_error
+from node.model.local_images import is_local
 from node.state.handlers import handles
 from node.state.protection import launches_in
 from node.state.rules.engine import MAX_UID
@@ -157,7 +159,11 @@ def check_mounts(launch: LaunchConfig) -> None:
     ]
     for mount in launch.secrets:
         _check_mount(mount)
-        if mount.kind != "seed" and sum(place.startswith(f"{mount.target}/") for place in places) > 1:
+        if mount.is_from_project:
+            uses = places.count(f"{mount.target}/") - bool(launch.volume_at(mount.target))
+        else:
+            uses = sum(place.startswith(f"{mount.target}/") for place in places)
+        if mount.kind != "seed" and uses > 1:
             message = f"something else is mounted at or below {mount.target[:80]}: give {mount.name} another target"
             raise RefusedError("NotUnique", message, "secrets")
 
@@ -166,9 +172,11 @@ def _check_mount(mount: SecretMount) -> None:
     _check_name(mount.name, "secrets")
     root, *parts = mount.target.split("/")
     is_plain = parts and not root and not {"", ".", ".."}.intersection(parts) and min(mount.target) >= " "
-    if not is_plain or len(mount.target) > MAX_TARGET:
+    if not is_plain or len(mount.target) > MAX_TARGET or (mount.is_from_project and ":" in mount.target):
         message = f"expected the full path of a file, such as /run/secrets/{mount.name}, got {mount.target[:80]!a}"
         raise RefusedError("InvalidFormat", message, "secrets")
+    if mount.image and (not mount.is_from_project or not is_local(mount.image) or image_name_error(mount.image)):
+        raise RefusedError("InvalidOption", "`image` is a local image, for a project-file or project-folder", "secrets")
     if not (0 <= mount.uid <= MAX_UID and 0 <= mount.gid <= MAX_UID):
         raise RefusedError("InvalidOption", f"expected a uid and a gid from 0 to {MAX_UID}", "secrets")
     if not 0 <= mount.mode <= MAX_MODE:

@@ -1,15 +1,14 @@
 """What `node compose` does with the files beside a compose file, and with a stack that is kept on one host."""
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from node.cli.compose.packing import read_local_path
 from node.commands import ReportHost
 from node.model import Container, ContainerStatus, LaunchConfig
-from node.model.folder_archives import MAX_ENTRIES, read_archive, write_archive
 from node.state.secrets import MAX_VALUE_BYTES
 from node.state.tables.releases import MAX_RELEASES
 from node.state.tables.secret_files import secrets_by_name, secrets_version
@@ -42,13 +41,22 @@ def put(files: dict[str, str]) -> None:
         Path(name).write_text(content)
 
 
+def enter_other_checkout() -> str:
+    """Go to a copy of the project with other times and another umask, and return its path."""
+    os.chdir(shutil.copytree(".", Path("../other/shop").resolve(), copy_function=shutil.copy))
+    for each in Path().rglob("*"):
+        each.chmod(each.stat().st_mode | 0o020)
+    return os.getcwd()
+
+
 def launch(served: Served, name: str = "web") -> LaunchConfig:
     return services(served)[name].launch
 
 
 def shape(served: Served, name: str = "web") -> str:
     config = launch(served, name)
-    return " ".join([*("bind" for _ in config.data_volumes), *(each.kind for each in config.secrets)])
+    sources = ("bind" if each.startswith("/") else "volume" for each in config.data_volumes)
+    return " ".join([*sources, *(each.kind for each in config.secrets)])
 
 
 def secrets(served: Served) -> list[int]:
@@ -65,23 +73,20 @@ def hosts(served: Served) -> set[str]:
 @pytest.mark.parametrize(
     ("mount", "files", "expected", "said"),
     [
-        ("./a:/etc/nginx/nginx.conf", {"a": "1"}, "file", "./a travels as a read-only copy; if containers write"),
-        ("./a:/usr/share/nginx/html", {"a/b": "1"}, "folder", "./a travels"),
-        ("./a:/docker-entrypoint-initdb.d", {"a/b": "1"}, "folder", "./a travels"),
+        ("./a:/etc/nginx/nginx.conf", {"a": "1"}, "volume project-file", "if nothing writes to it, add `:ro`"),
+        ("./a:/state", {"a": ""}, "volume project-file", "./a is the volume shop_a."),
+        ("./a:/etc/dovecot", {"a/b": "1"}, "volume project-folder", "./a is the volume"),
+        ("./a:/var/lib/postgresql/data", {}, "volume project-folder", "./a is the volume"),
+        ("./a:/initdb", {"a/b": LARGE}, "volume project-folder", "Uploading"),
+        (".:/app", {}, "volume project-folder", ". is the volume"),
         ("./a:/config:ro", {"a/b": "1"}, "folder", "./a travels"),
-        ("./a:/config", {"a/b": "1"}, "bind seed", "filled from here unless the host has it"),
-        ("./a:/etc/app:rw", {"a/b": "1"}, "bind seed", "./a is data"),
-        ("./a:/etc/letsencrypt", {"a/.gitkeep": "#"}, "bind seed", "./a is data"),
-        ("./a:/var/lib/postgresql/data", {}, "bind", "The data of"),
-        ("./a:/var/lib/postgresql/data", {"a/b": LARGE}, "bind", "`node cp ./a/. CONTAINER:PATH`"),
-        ("./a:/etc/ssl/own:ro", {}, "bind", "./a is missing here"),
-        ("./a:/app.db", {"a": "1"}, "bind seed", "./a is data"),
-        ("./a:/state", {"a": "SQLite format 3"}, "bind seed", "./a is data"),
-        ("./a:/state.json", {"a": ""}, "bind seed", "./a is data"),
-        ("${PWD}/a:/b", {"a": "1"}, "file", "./a travels"),
+        ("./a:/initdb:ro", {"a/b": LARGE}, "project-folder", "./a travels"),
+        ("./a:/dump.sql:ro", {"a": LARGE}, "project-file", "./a travels"),
+        ("./a:/etc/ssl/own:ro", {}, "project-folder", "./a is missing here"),
+        ("${PWD}/a:/b:ro", {"a": "1"}, "file", "./a travels"),
     ],
 )
-def test_mount_is_a_copy_or_data_and_a_second_up_finds_no_difference(
+def test_mount_is_a_copy_or_a_volume_and_another_checkout_finds_no_difference(
     compose: Compose, served: Served, mount: str, files: dict[str, str], expected: str, said: str
 ) -> None:
     project(mount)
@@ -91,20 +96,15 @@ def test_mount_is_a_copy_or_data_and_a_second_up_finds_no_difference(
         assert said in "\n".join(lines(compose("up -d")))
         assert shape(served) == expected
         assert compose("diff").code == 0
+        patch.setenv("PWD", enter_other_checkout())
+        assert compose("diff").code == 0
 
 
-@pytest.mark.parametrize(("files", "why"), [({}, "is missing"), ({"a.conf": LARGE}, "has more than 500 KiB")])
-def test_file_that_cannot_travel_stops_up_unless_it_is_called_data(
-    compose: Compose, served: Served, files: dict[str, str], why: str
-) -> None:
+def test_missing_file_stops_up(compose: Compose, served: Served) -> None:
     project("./a.conf:/a")
-    put(files)
     failed = compose("up -d")
     assert (failed.code, services(served)) == (1, {})
-    assert f"./a.conf {why}" in failed.err
-    project("./a.conf:/a", top="x-corral: {data: [./a.conf]}")
-    lines(compose("up -d"))
-    assert shape(served) == "bind"
+    assert "./a.conf is missing" in failed.err
 
 
 def test_copy_is_stored_once_follows_its_file_and_goes_with_its_last_user(compose: Compose, served: Served) -> None:
@@ -124,7 +124,7 @@ def test_copy_is_stored_once_follows_its_file_and_goes_with_its_last_user(compos
 
 
 def test_copies_of_a_removed_stack_go_with_the_next_up_of_any(compose: Compose, served: Served, typed: Typed) -> None:
-    project("./a:/a")
+    project("./a:/a:ro")
     put({"a": "1"})
     lines(compose("up -d"))
     lines(compose("-p other up -d"))
@@ -134,76 +134,87 @@ def test_copies_of_a_removed_stack_go_with_the_next_up_of_any(compose: Compose, 
     assert secrets(served) == [1]
 
 
-def test_copy_that_has_grown_is_an_error_and_does_not_become_data(compose: Compose, served: Served) -> None:
-    project("./a:/etc/a")
-    put({"a/b": "1"})
-    lines(compose("up -d"))
+def test_large_content_is_uploaded_only_by_up_and_kept_for_a_rollback(compose: Compose, typed: Typed) -> None:
+    project("./a:/a:ro")
     put({"a/b": LARGE})
-    assert "is to travel as a copy" in compose("up -d -u").err
-    assert shape(served) == "folder"
+    lines(compose("up --plan"))
+    assert typed("image", "ls", "--json").json == []
+    lines(compose("up -d"))
+    assert "Uploading" not in compose("up -d").err
+    put({"a/b": "small"})
+    lines(compose("up -d"))
+    assert [each["usedBy"] for each in typed("image", "ls", "--json").json] == [["shop/web"]]
 
 
-@pytest.mark.parametrize("mount", ["./a:/etc/a", "./a:/etc/a:ro"])
-def test_folder_of_the_host_stays_one_when_the_project_gets_files_there(
+@pytest.mark.parametrize("mount", ["a:/etc/a", "a:/etc/a:ro"])
+def test_running_stack_keeps_its_folder_of_a_host_from_any_checkout(
     compose: Compose, served: Served, mount: str
 ) -> None:
-    project(mount)
-    lines(compose("up -d --on h2"))
+    project(f"/home/ann/shop/{mount}")
+    lines(compose("up -d"))
+    project(f"./{mount}")
     put({"a/b": "1"})
-    assert "./a stays what its host has" in compose("up -d -u").err
-    assert (shape(served), compose("diff").code) == ("bind", 0)
+    assert "./a stays what its host has" in compose("up -d").err
+    assert (launch(served).data_volumes, compose("diff").code) == ((f"/home/ann/shop/{mount}",), 0)
 
 
-def test_data_that_a_removed_service_has_left_is_not_hidden_by_a_copy(compose: Compose, served: Served) -> None:
+def test_running_copy_becomes_writable_only_with_rw(compose: Compose, served: Served) -> None:
+    put({"a": "1"})
+    for access, expected in (
+        (":ro", "file"),
+        ("", "file"),
+        (":rw", "volume project-file"),
+        ("", "volume project-file"),
+    ):
+        project(f"./a:/a{access}")
+        lines(compose("up -d"))
+        assert shape(served) == expected
+
+
+def test_folder_that_a_removed_service_has_left_is_not_hidden_by_a_volume(compose: Compose, served: Served) -> None:
     project("./a:/etc/a")
-    lines(compose("up -d"))
+    lines(compose("up -d --here"))
     lines(compose("rm -f"))
-    put({"a/b": "1"})
-    lines(compose("up -d"))
-    assert shape(served) == "bind seed"
+    assert "./a is mounted in place" in compose("up --plan").err
+    enter_other_checkout()
+    assert "./a starts without the data that a host has" in compose("up --plan").err
 
 
 def test_data_travels_once_and_becomes_a_copy_only_if_it_is_given_up(compose: Compose, served: Served) -> None:
-    project("./a:/config")
+    project("./a:/config", top="x-corral: {data: [./a]}")
     put({"a/b": "1"})
-    lines(compose("up -d --on h2"))
+    lines(compose("up -d"))
     put({"a/b": "2"})
-    assert "./a has changed here" in compose("up -d -u").err
-    assert secrets(served) == [1]
+    assert compose("diff").code == 0
     project("./a:/config:ro")
     assert "would start without its data" in compose("up -d -u").err
     lines(compose("up -d -u --abandon-data"))
     assert shape(served) == "folder"
 
 
-def test_folder_is_data_where_a_copy_would_cut_it_off_from_others(compose: Compose, served: Served) -> None:
-    write(
-        "services:\n  web: {image: a, volumes: ['./a:/a:ro']}\n  db: {image: a, volumes: ['./a/up:/up']}\n"
-        "  nest: {image: a, volumes: ['./b:/b:ro', '/b/cache']}\n"
-        "  lender: {image: a, volumes: ['./c:/c:ro']}\n  heir: {image: a, volumes_from: [lender]}\n"
-    )
-    put({"a/b": "1", "b/b": "1", "c/b": "1"})
+@pytest.mark.parametrize(("files", "code"), [({"a": "text"}, 0), ({"a": ""}, 1), ({"a": "\0"}, 1), ({"a/b": "1"}, 1)])
+def test_only_a_text_file_may_get_a_second_writer(compose: Compose, files: dict[str, str], code: int) -> None:
+    project("./a:/a")
+    put(files)
     lines(compose("up -d"))
-    assert [shape(served, name) for name in ("web", "db", "nest")] == ["bind seed", "bind seed", "bind bind seed"]
-    assert launch(served, "db").secrets == launch(served).secrets
-    assert services(served)["heir"].sidekicks[0].launch.data_volumes
+    assert compose("scale web=2").code == code
 
 
-def test_folder_travels_with_modes_and_without_history_or_links_that_lead_out(tmp_path: Path) -> None:
-    root = tmp_path / "a"
-    put({f"{root}/run": "1", f"{root}/.git/config": "token", f"{tmp_path}/key": "secret"})
-    (root / "run").chmod(0o4755)
-    for name, target in (("same", "run"), ("out", "../key"), ("loop", ".")):
-        (root / name).symlink_to(target)
-    os.mkfifo(root / "pipe")
-    warnings = list[str]()
-    archive = write_archive(read_local_path(str(root), warnings.append).entries)
-    assert [(each.path, each.mode) for each in read_archive(archive)[1:]] == [("run", 0o755), ("same", 0o755)]
-    assert "without loop, out, pipe" in warnings[0]
-    os.utime(root / "run", (1, 1))
-    assert write_archive(read_local_path(str(root), warnings.append).entries) == archive
-    put({f"{root}/{number}": "" for number in range(MAX_ENTRIES)})
-    assert read_local_path(str(root), warnings.append).obstacle == "has more than 1000 files"
+@pytest.mark.parametrize(("outer", "inner"), [("ro", "rw"), ("rw", "ro"), ("rw", "rw")])
+def test_folder_within_another_is_one_volume_for_both(compose: Compose, served: Served, outer: str, inner: str) -> None:
+    write(
+        f"services: {{web: {{image: a, volumes: ['./a:/a:{outer}']}}, db: {{image: b, volumes: ['./a/b:/b:{inner}']}}}}"
+    )
+    put({"a/c": "1"})
+    lines(compose("up -d"))
+    assert f"{launch(served, 'db').named_volumes[0]}:/a/b:{outer},nocopy" in launch(served).data_volumes
+
+
+def test_new_mount_does_not_hide_a_part_of_a_volume(compose: Compose) -> None:
+    project("./a:/a")
+    lines(compose("up -d"))
+    project("./a:/a", "./a/b:/b")
+    assert "hides what containers have written" in compose("up -d").err
 
 
 def test_stack_stays_on_its_host_until_it_is_let_go(compose: Compose, served: Served) -> None:
@@ -236,29 +247,11 @@ def test_paths_are_mounted_in_place_on_the_host_that_has_the_project(compose: Co
     assert (shape(served), hosts(served), compose("diff").code) == ("bind", {"h1"}, 0)
 
 
-def test_data_on_the_host_that_has_the_project_needs_no_bringing(compose: Compose) -> None:
-    placed = "deploy: {placement: {constraints: [node.hostname == h1]}}"
-    write(f"services: {{other: {{image: a}}, web: {{image: a, volumes: ['./a:/data'], {placed}}}}}")
-    put({"a/b": "1"})
-    lines(compose("up -d"))
-    for written in ("2", LARGE):
-        put({"a/b": written})
-        said = compose("up -d").err
-        assert "./a is mounted in place" in said
-        assert "node cp" not in said
-
-
-def test_data_in_a_folder_of_the_system_is_said_to_keep_nothing(compose: Compose) -> None:
-    project("./" + os.path.relpath("/run/shop/a") + ":/data")
-    assert "start without it" in compose("up --plan").err
-    assert "start without it" not in compose("up --plan --on h2").err
-
-
 def test_data_in_a_folder_of_the_system_is_not_left_for_another_host(compose: Compose, served: Served) -> None:
     project("./" + os.path.relpath("/run/shop/a") + ":/data")
-    lines(compose("up -d --on h2"))
-    assert "it has /run/shop/a on h2" in compose("up -d -u --on h3").err
-    assert hosts(served) == {"h2"}
+    lines(compose("up -d --here"))
+    assert "it has /run/shop/a on h1" in compose("up -d -u --on h3").err
+    assert hosts(served) == {"h1"}
 
 
 def test_gpus_keep_a_service_on_hosts_that_report_them(compose: Compose, served: Served) -> None:
@@ -272,9 +265,9 @@ def test_gpus_keep_a_service_on_hosts_that_report_them(compose: Compose, served:
     assert hosts(served) == {"h2"}
 
 
-def test_export_keeps_copies_seeds_and_gpus(compose: Compose, typed: Typed) -> None:
-    project("./a:/etc/a", "./b:/b", "./a/b:/c", more="gpus: all")
-    put({"a/b": "1", "b/b": "1"})
+def test_export_keeps_copies_volumes_and_gpus(compose: Compose, typed: Typed) -> None:
+    project("./a:/etc/a:ro", "./b:/b", "./c:/c", more="gpus: all")
+    put({"a/b": "1", "b/b": LARGE, "c": "1"})
     lines(compose("create"))
     typed("stack", "export", "shop", "-o", "exported")
     assert compose("-p shop -f exported/docker-compose.yml diff --json").json == []

@@ -12,7 +12,7 @@ from tests.node.cli.test_compose_folder import hosts_write_secrets as hosts_writ
 
 FILE = """
 services:
-  db: {image: db, volumes: ["data:/data", "./db.conf:/etc/db.conf:ro"], secrets: [password]}
+  db: {image: db, volumes: ["data:/data", "./db.conf:/etc/db.conf:ro", "./dumps:/dumps"], secrets: [password]}
 volumes: {data: }
 secrets: {password: {file: ./password}}
 """

@@ -2077,9 +2077,11 @@ export interface SecretComparisonInput extends Resource {
 
 export interface SecretMount extends Resource {
   readonly gid: number;
-  readonly kind: "file" | "folder" | "seed";
+  readonly image: string;
+  readonly kind: "file" | "folder" | "seed" | "project-file" | "project-folder";
   readonly mode: number;
   readonly name: string;
+  readonly shared: boolean;
   readonly target: string;
   readonly uid: number;
 }

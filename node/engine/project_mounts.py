@@ -1,0 +1,221 @@
+"""Delivers secrets of the kinds `project-file` and `project-folder` before each start of a container.
+
+Their content goes into the named volume at the same target, or without one into a read-only copy for that container.
+Docker 20.10 cannot mount one file of a volume, and would follow a link that a container has put in its place. So a file
+is mounted through a hard link beside the volume's data, which no container reaches. All functions block.
+"""
+
+import hashlib
+import os
+import shutil
+import stat
+import tarfile
+import threading
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import IO, Any
+
+import docker
+import docker.errors
+import msgspec
+
+from node.engine.secret_folder import WARNING_FILE, SecretFolder
+from node.engine.selinux import label_for_containers
+from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, read_record, sync_tree
+from node.installation.container import on_host
+from node.model import LaunchConfig, SecretMount
+from node.model.file_trees import NOT_UPDATED, PAYLOAD_NAME, TreeEntry
+from node.plan.host.spec import UUID_LABEL
+from node.ports import EngineError
+from node.state.resources.volumes import mounts_with_targets
+from node.store.files import write_private
+from protocol.seal import content_cipher
+
+_FILE, _LINK, _STAGING, _PLAN = "file", "corral-file", "corral-staging", "plan"
+
+
+class Delivery(msgspec.Struct, frozen=True):
+    """One mount of a container, and where its content goes."""
+
+    number: int
+    """The index among the container's secrets."""
+    mount: SecretMount
+    volume: str
+    """Empty for a read-only copy."""
+    is_writable: bool
+
+
+class ProjectMounts:
+    """The project files of this host's containers."""
+
+    def __init__(self, folder: Path, secrets: SecretFolder, host_root: Path) -> None:
+        self.folders = SecretFolder(folder)
+        """A folder on disk for each container, with its deliveries and its read-only copies."""
+        self._secrets, self._host_root = secrets, host_root
+        self._locks = defaultdict[str, threading.Lock](threading.Lock)
+
+    def prepare(self, client: docker.APIClient, launch: LaunchConfig) -> LaunchConfig:
+        """Note the deliveries of a new container, and return its launch config with the mounts that they need."""
+        own, plan = self.folders.folder_of(launch.labels.get(UUID_LABEL, "")), []
+        binds = list(launch.data_volumes)
+        for number, mount in ((at, each) for at, each in enumerate(launch.secrets) if each.is_from_project):
+            self.folders.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            own.mkdir(exist_ok=True)
+            label_for_containers(own)
+            text = launch.volume_at(mount.target)
+            volume, _, is_writable = next(mounts_with_targets([text]), ("", "", False))
+            plan.append(each := Delivery(number, mount, volume, is_writable))
+            root, access = _root_of(client, own, each), "rw" if is_writable else "ro"
+            if not volume:
+                root.mkdir(parents=True, exist_ok=True)
+            if mount.kind == "project-file":
+                with suppress(FileExistsError):  # Docker would create a folder.
+                    on_host(root.with_name(_LINK), self._host_root).touch(exist_ok=False)
+                binds.append(f"{root.with_name(_LINK)}:{mount.target}:{access}")
+                if volume:  # It stays mounted, so that Docker and backups know that it is in use.
+                    binds[binds.index(text)] = f"{volume}:/.corral/{volume}.{number}:{access}"
+            elif not volume:
+                binds.append(f"{root}:{mount.target}:ro")
+        if plan:
+            write_private(own / _PLAN, msgspec.json.encode(plan))
+        return msgspec.structs.replace(launch, data_volumes=tuple(binds))
+
+    def deliver(self, client: docker.APIClient, external_id: str) -> None:
+        """Update the files of a container that is about to start, and note conflicts. Raises EngineError."""
+        container = client.inspect_container(external_id)
+        for lender in container["HostConfig"].get("VolumesFrom") or ():
+            with suppress(docker.errors.NotFound):
+                if (found := client.inspect_container(lender))["State"]["Status"] == "created":
+                    self._deliver_to(client, found)
+        self._deliver_to(client, container)
+
+    def _deliver_to(self, client: docker.APIClient, container: Mapping[str, Any]) -> None:
+        uuid = (container["Config"].get("Labels") or {}).get(UUID_LABEL, "")
+        own, secrets, warnings = self.folders.folder_of(uuid), self._secrets.folder_of(uuid), []
+        if container["State"]["Running"] or not (own / _PLAN).exists():
+            return
+        unowned = []
+        for each in msgspec.json.decode((own / _PLAN).read_bytes(), type=list[Delivery]):
+            root, target = on_host(_root_of(client, own, each), self._host_root), each.mount.target
+            try:
+                with self._locks[each.volume], _staging_beside(root) as staging:
+                    if conflict := _update(client, each.mount, secrets / str(each.number), root, staging):
+                        what = "it" if each.mount.kind == "project-file" else ascii(conflict[-80:])
+                        warnings.append(f"{NOT_UPDATED}{target}: a container has written {what}")
+                    if each.mount.kind == "project-file":
+                        _link_file(root, staging)
+            except (OSError, ValueError) as error:
+                raise EngineError("failed", f"cannot put the project's files at {target}: {error}") from error
+            if (each.is_writable or not each.volume) and root.stat().st_uid == 0:
+                unowned.append(root)
+        # This comes last: Docker reads a container's /etc/passwd only once all its mount points exist.
+        if unowned and (owner := _user_of(client, container))[0]:
+            for root in unowned:
+                give_to(root, *owner)
+        (secrets / WARNING_FILE).write_text("; ".join(warnings), "utf-8")
+
+
+class PayloadMissingError(EngineError):
+    """Docker has lost the image with a mount's content."""
+
+    def __init__(self, image: str) -> None:
+        super().__init__("failed", f"its host has lost {image}: run `node compose up --force-recreate`")
+        self.image = image
+
+
+def _root_of(client: docker.APIClient, own: Path, delivery: Delivery) -> Path:
+    """Return the host's folder for the content. Its parent folder belongs to this content alone."""
+    if not delivery.volume:
+        return own / str(delivery.number) / "data"
+    found = client.inspect_volume(delivery.volume)
+    if found["Driver"] != "local" or found.get("Options"):
+        raise EngineError("invalid", f"the volume {delivery.volume} has a driver or options, so it cannot be filled")
+    return Path(found["Mountpoint"])
+
+
+@contextmanager
+def _staging_beside(root: Path) -> Iterator[Path]:
+    shutil.rmtree(staging := root.with_name(_STAGING), ignore_errors=True)
+    staging.mkdir(mode=0o700)
+    label_for_containers(staging)
+    try:
+        yield staging
+    finally:
+        shutil.rmtree(staging, ignore_errors=True)
+
+
+def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Path, staging: Path) -> str:
+    """Bring the content of a mount to `root`; return the conflict as `sync_tree` does."""
+    value, record, is_file = secret.read_bytes(), read_record(root), mount.kind == "project-file"
+    staged = StagedTree(staging, f"{hashlib.sha256(value).hexdigest()} {mount.mode}")
+    is_missing = not value and not is_file
+    if record.version == staged.version or (is_missing and not record.pending):
+        return ""
+    if is_missing:
+        raise ValueError("an update was interrupted: deploy from a checkout that has this folder")
+    if not is_file and not any(root.iterdir()):
+        root.chmod(mount.mode)
+    source = _decrypt(client, mount.image, value, staging) if mount.image else secret
+    with source.open("rb") as content:
+        if is_file:
+            staged.add(TreeEntry(_FILE, "file", mount.mode, source.stat().st_size), content)
+        else:
+            staged.unpack(content)
+    return sync_tree(root, staged, in_place=is_file)
+
+
+def _link_file(root: Path, staging: Path) -> None:
+    os.link(root / _FILE, staging / _LINK, follow_symlinks=False)
+    if not stat.S_ISREG((staging / _LINK).lstat().st_mode):
+        raise ValueError("its volume has something else in the place of the file")
+    (staging / _LINK).replace(root.with_name(_LINK))
+
+
+def _decrypt(client: docker.APIClient, image: str, key: bytes, staging: Path) -> Path:
+    """Write the content of an image to a file in `staging`, through a container that is never started."""
+    # The name follows from the place, so the next try removes what a crash has left.
+    name = f"corral-files-{hashlib.sha256(bytes(staging)).hexdigest()[:16]}"
+    with suppress(docker.errors.NotFound):
+        client.remove_container(name, v=True)
+    try:
+        client.create_container(image, entrypoint=["none"], name=name, network_disabled=True)
+    except docker.errors.NotFound:
+        raise PayloadMissingError(image) from None
+    decrypt, digest = content_cipher(key), hashlib.sha256()
+    try:
+        with _open_in(client, name, f"/{PAYLOAD_NAME}") as sealed, (staging / PAYLOAD_NAME).open("wb") as plain:
+            while chunk := decrypt(sealed.read(CHUNK_BYTES)):
+                digest.update(chunk)
+                plain.write(chunk)
+    finally:
+        client.remove_container(name, v=True)
+    if digest.digest() != key:
+        raise ValueError(f"{image} does not match its secret")
+    return staging / PAYLOAD_NAME
+
+
+@contextmanager
+def _open_in(client: Any, container: str, path: str) -> Iterator[IO[bytes]]:
+    """Stream a regular file of a container; the library's `get_archive` yields no file object."""
+    url, headers = client._url("/containers/{0}/archive", container), {"Accept-Encoding": "identity"}
+    with closing(client._get(url, params={"path": path}, headers=headers, stream=True)) as response:
+        client._raise_for_status(response)
+        with tarfile.open(fileobj=response.raw, mode="r|") as archive:
+            if not ((member := archive.next()) and member.isreg() and (file := archive.extractfile(member))):
+                raise ValueError(f"{path} is no file")
+            yield file
+
+
+def _user_of(client: docker.APIClient, container: Mapping[str, Any]) -> tuple[int, int]:
+    """Return the uid and gid of a container's user; those of root if the name is unknown."""
+    user, _, group = (container["Config"].get("User") or "0").partition(":")
+    if user.isdecimal():
+        return int(user), int(group) if group.isdecimal() else 0
+    with suppress(docker.errors.NotFound, ValueError), _open_in(client, container["Id"], "/etc/passwd") as file:
+        for name, *fields in (line.split(b":") for line in file.read(CHUNK_BYTES).splitlines()):
+            if name == user.encode():
+                uid, gid = map(int, fields[1:3])
+                return uid, gid
+    return 0, 0

@@ -1,0 +1,224 @@
+"""Updates a volume to a version of a project's files, without overwriting what containers have written.
+
+This is a three-way merge between the new version, the volume, and a record of the version that the volume has. One
+conflict rejects the whole update, so two states of a database are never mixed. The record is in the volume, so moves
+and backups keep it. Archive, record and volume are untrusted, and may change meanwhile: no link is followed, and no
+device is opened. All functions block, and raise OSError.
+"""
+
+import ctypes
+import hashlib
+import os
+import shutil
+import stat
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path, PurePosixPath
+from typing import IO, NamedTuple
+
+import msgspec
+
+from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, RECORD_NAME, TreeEntry, TreePath
+
+CHUNK_BYTES = 1 << 20
+_ABSENT, _FOLDER, _UNKNOWN, _ANY = "", "folder", "unknown", "any"
+"""The fingerprints that are no digests. A file that is being overwritten in place may have any content."""
+
+
+class FileVersion(NamedTuple):
+    """The content and permissions of one entry of the project."""
+
+    fingerprint: str = _ABSENT
+    mode: int = 0
+    size_bytes: int = 0
+
+
+class SyncRecord(msgspec.Struct, frozen=True):
+    """The version of the project's files that a volume has."""
+
+    version: str = ""
+    files: dict[TreePath, FileVersion] = {}
+    pending: dict[TreePath, list[FileVersion]] = {}
+    """What unfinished updates may have put at each path. The next update finishes or undoes them."""
+
+
+class StagedTree:
+    """A version of the project's files, unpacked into a flat folder that no container can reach."""
+
+    def __init__(self, folder: Path, version: str) -> None:
+        self.folder, self.version = folder, version
+        self.files: dict[str, FileVersion] = {}
+
+    def place_of(self, path: str) -> Path:
+        """Return where the entry `path` is staged."""
+        return self.folder / hashlib.sha256(path.encode()).hexdigest()
+
+    def unpack(self, archive: IO[bytes]) -> None:
+        """Stage all entries of an archive. Raises ValueError if it is malformed."""
+        if archive.read(len(MAGIC)) != MAGIC:
+            raise ValueError("the secret is no archive")
+        left = MAX_HEADER_BYTES
+        while line := archive.readline(left + 1):
+            entry, left = msgspec.json.decode(line, type=TreeEntry), left - len(line)
+            parent = entry.path.rpartition("/")[0]
+            is_orphan = parent and self.files.get(parent, FileVersion()).fingerprint != _FOLDER
+            if left < 0 or is_orphan or entry.path in self.files or entry.path == RECORD_NAME:
+                raise ValueError("the archive has a misplaced entry, or too many")
+            self.add(entry, archive)
+
+    def add(self, entry: TreeEntry, content: IO[bytes]) -> None:
+        """Stage one entry, whose content comes next in `content`."""
+        place = self.place_of(entry.path)
+        if entry.kind == "link":
+            os.symlink(content.read(min(entry.size_bytes, CHUNK_BYTES)), place)
+        elif entry.kind == "folder":
+            place.mkdir()
+        else:
+            with place.open("xb") as file:
+                while chunk := content.read(min(CHUNK_BYTES, entry.size_bytes - file.tell())):
+                    file.write(chunk)
+        if entry.kind != "link":
+            place.chmod(entry.mode)
+        fingerprint = _fingerprint(self.folder, place.name, entry.size_bytes)
+        self.files[entry.path] = FileVersion(fingerprint, entry.mode, entry.size_bytes)
+
+
+@contextmanager
+def _pinned(root: Path, path: str) -> Iterator[Path]:
+    """Yield a name for the inode at `path` below `root` that no rename can redirect. Links are not followed."""
+    descriptor = os.open(root, os.O_PATH)
+    try:
+        for part in PurePosixPath(path).parts:
+            parent, descriptor = descriptor, os.open(part, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
+            os.close(parent)
+        if stat.S_IFMT(os.fstat(descriptor).st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
+            raise NotADirectoryError(f"{path[:100]} is neither a file nor a folder")
+        yield Path(f"/proc/self/fd/{descriptor}")
+    finally:
+        os.close(descriptor)
+
+
+def _fingerprint(root: Path, path: str, max_bytes: int) -> str:
+    folder, _, name = path.rpartition("/")
+    with suppress(FileNotFoundError, NotADirectoryError), _pinned(root, folder) as parent:
+        found = (parent / name).lstat()
+        if stat.S_ISDIR(found.st_mode):
+            return _FOLDER
+        if stat.S_ISLNK(found.st_mode):
+            return "link " + hashlib.sha256(os.readlink(bytes(parent / name))).hexdigest()
+        if not stat.S_ISREG(found.st_mode) or found.st_size > max_bytes:
+            return _UNKNOWN
+        with _pinned(parent, name) as pinned, pinned.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    return _ABSENT
+
+
+def read_record(root: Path) -> SyncRecord:
+    """Return the record of a volume. Without a valid one, all its files count as data."""
+    unusable = FileNotFoundError, NotADirectoryError, IsADirectoryError, ValueError, RecursionError
+    with suppress(*unusable), _pinned(root, RECORD_NAME) as pinned, pinned.open("rb") as file:
+        return msgspec.msgpack.decode(file.read(4 * MAX_HEADER_BYTES), type=SyncRecord)
+    return SyncRecord()
+
+
+def _write_record(root: Path, record: SyncRecord, staging: Path) -> None:
+    """Replace the record. Earlier writes reach the disk before it, and later ones after it."""
+    (new := staging / RECORD_NAME).write_bytes(msgspec.msgpack.encode(record))
+    new.chmod(0o600)
+    os.chown(new, root.stat().st_uid, root.stat().st_gid)
+    with new.open("rb") as file:
+        if ctypes.CDLL(None, use_errno=True).syncfs(file.fileno()):
+            raise OSError(os.strerror(ctypes.get_errno()))
+    new.replace(root / RECORD_NAME)
+    descriptor = os.open(root, os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
+    """Update the volume at `root`. Return a path whose data prevents that, or "" if there is none.
+
+    With `in_place`, files keep their inodes, which containers that mount a single file need.
+    """
+    record = read_record(root)
+    paths = {*record.files, *staged.files}
+    changed = {path for path in paths if record.files.get(path) != staged.files.get(path)} | {*record.pending}
+    parents = {str(each) for path in changed for each in PurePosixPath(path).parents[:-1]}
+    wanted = {path: staged.files.get(path, FileVersion()) for path in sorted(changed | parents)}
+    outdated, conflict = _compare(root, record, wanted)
+    if outdated and not record.pending and _has_content(record.files) != _has_content(staged.files):
+        conflict = _find_data(root, paths)  # The folder is empty in one version, so it is a place for data.
+    if conflict or not wanted:
+        return conflict if _has_content(staged.files) else ""
+    pending = {
+        path: [*{*record.pending.get(path, ()), FileVersion(_ANY) if in_place else wanted[path]}] for path in changed
+    }
+    _write_record(root, SyncRecord("", record.files, pending), staged.folder)
+    for path, fingerprint in reversed(outdated.items()):
+        if fingerprint == _FOLDER or (fingerprint and wanted[path].fingerprint in (_ABSENT, _FOLDER)):
+            _remove(root, path, is_folder=fingerprint == _FOLDER)
+    for path in filter(staged.files.get, wanted):
+        if path in outdated:
+            _install(root, path, staged.place_of(path), in_place=in_place and outdated[path] != _ABSENT)
+        if path in changed:
+            with suppress(NotADirectoryError), _pinned(root, path) as pinned:
+                pinned.chmod(wanted[path].mode)
+    _write_record(root, SyncRecord(staged.version, staged.files), staged.folder)
+    if not staged.files:
+        (root / RECORD_NAME).unlink()  # Databases initialize only an empty folder.
+    return ""
+
+
+def _has_content(files: Mapping[str, FileVersion]) -> bool:
+    return any(each.fingerprint != _FOLDER for each in files.values())
+
+
+def _compare(root: Path, record: SyncRecord, wanted: Mapping[str, FileVersion]) -> tuple[dict[str, str], str]:
+    """Return the fingerprints of the paths that are not as wanted, and the first path that a container has written."""
+    outdated = {}
+    for path, version in wanted.items():
+        known = (FileVersion(), version, record.files.get(path, version), *record.pending.get(path, ()))
+        found = _fingerprint(root, path, max(each.size_bytes for each in known))
+        if not any(each.fingerprint in (found, _ANY) for each in known):
+            return {}, path
+        if found != version.fingerprint:
+            outdated[path] = found
+    return outdated, ""
+
+
+def _find_data(root: Path, own: set[str]) -> str:
+    """Return a file of the volume that is not among the project's `own` paths, or ""."""
+    paths = (os.path.relpath(f"{folder}/{name}", root) for folder, _, names in os.walk(root) for name in names)
+    return next((each for each in paths if each not in own and each != RECORD_NAME), "")
+
+
+def _remove(root: Path, path: str, *, is_folder: bool) -> None:
+    folder, _, name = path.rpartition("/")
+    with _pinned(root, folder) as parent:
+        if is_folder:
+            with suppress(OSError):  # A folder with data stays.
+                (parent / name).rmdir()
+        else:
+            (parent / name).unlink()
+
+
+def _install(root: Path, path: str, staged: Path, *, in_place: bool) -> None:
+    """Put a staged entry in place, with the owner of what it replaces, or else of its folder."""
+    folder, _, name = path.rpartition("/")
+    with _pinned(root, folder) as parent:
+        if in_place:
+            with _pinned(parent, name) as pinned:
+                shutil.copyfile(staged, pinned)
+            return
+        owner = (parent / name).lstat() if os.path.lexists(parent / name) else parent.stat()
+        os.lchown(staged, owner.st_uid, owner.st_gid)
+        staged.replace(parent / name)
+
+
+def give_to(root: Path, uid: int, gid: int) -> None:
+    """Change the owner of a volume's top folder, and of the project's files in it."""
+    for path in (*read_record(root).files, RECORD_NAME, ""):
+        with suppress(FileNotFoundError, NotADirectoryError), _pinned(root, path) as pinned:
+            os.chown(pinned, uid, gid)

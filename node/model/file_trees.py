@@ -1,0 +1,31 @@
+"""The archive format in which a project's folder of any size reaches a host.
+
+An archive is MAGIC, and then for each entry a line of JSON followed by the content. Equal files give equal bytes, since
+it has neither owners nor times. Unlike tar, an untrusted archive can be read with a small, fixed buffer.
+"""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+MAGIC = b"corral files 1\n"
+RECORD_NAME = ".corral-files"
+"""The file at the top of a volume that lists what came from the project."""
+PAYLOAD_NAME = "payload"
+"""The only file of an image that carries content: a file or an archive, encrypted with its own SHA-256 digest."""
+MAX_HEADER_BYTES = 16 << 20
+"""Maximum size of all JSON lines of an archive, which is enough for about 150,000 files."""
+NOT_UPDATED = "the project's changes are not applied to "
+"""The start of a container's message if a change would overwrite data; the mount's target and a colon follow."""
+
+TreePath = Annotated[str, msgspec.Meta(max_length=4096, pattern=r"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z))+\Z")]
+"""A relative path without empty parts, `.` and `..`."""
+
+
+class TreeEntry(msgspec.Struct, frozen=True, array_like=True):
+    """A file, folder or symbolic link in an archive. The content of a link is its target."""
+
+    path: TreePath
+    kind: Literal["file", "folder", "link"]
+    mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)]
+    size_bytes: Annotated[int, msgspec.Meta(ge=0)] = 0

@@ -1,0 +1,129 @@
+"""A project's folder is packed, and merged into a volume that containers write to."""
+
+import io
+import os
+import tempfile
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from node.cli.compose.packing import read_content
+from node.engine.tree_sync import StagedTree, read_record, sync_tree
+from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, RECORD_NAME
+
+Files = dict[str, str]
+
+
+@pytest.fixture
+def volume(tmp_path: Path) -> Path:
+    return Path(tempfile.mkdtemp(dir=tmp_path))
+
+
+def put(root: Path, files: Files) -> Path:
+    for name, content in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(content)
+    return root
+
+
+def stage(volume: Path, files: Files | Path) -> StagedTree:
+    project = files if isinstance(files, Path) else put(Path(tempfile.mkdtemp(dir=volume.parent)), files)
+    staged = StagedTree(Path(tempfile.mkdtemp(dir=volume.parent)), repr(files))
+    staged.unpack(io.BytesIO(b"".join(read_content(project, {}))))
+    return staged
+
+
+def deploy(volume: Path, files: Files | Path) -> str:
+    return sync_tree(volume, stage(volume, files))
+
+
+def files_of(root: Path) -> Files:
+    found = (each for each in root.rglob("*") if each.is_file() and each.name != RECORD_NAME)
+    return {str(each.relative_to(root)): each.read_text() for each in found}
+
+
+def test_entries_keep_their_kind_and_history_stays_behind(volume: Path, tmp_path: Path) -> None:
+    project = put(tmp_path / "a", {"run": "1", "empty": "", "key": "1", "folder/.gitkeep": "", ".git/config": "1"})
+    for name, mode in (("run", 0o4775), ("key", 0o600), ("empty", 0o640), ("folder", 0o777)):
+        (project / name).chmod(mode)
+    (project / "link").symlink_to("/etc/passwd")
+    os.mkfifo(project / "pipe")
+    deploy(volume, project)
+    modes = {each.name: each.lstat().st_mode for each in volume.rglob("*") if each.name != RECORD_NAME}
+    assert modes == {"run": 0o100755, "empty": 0o100644, "key": 0o100600, "folder": 0o40777, "link": 0o120777}
+
+
+def test_changes_and_their_rollback_leave_written_files_alone(volume: Path) -> None:
+    first = {"a": "1", "gone/b": "1", "kind": "1", "own": "1"}
+    second = {"a": "2", "new": "2", "kind/c": "2", "own": "1"}
+    deploy(volume, first)
+    put(volume, written := {"own": "written", "gone/data": "written"})
+    for version in (second, first):
+        assert (deploy(volume, version), files_of(volume)) == ("", version | written)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "conflict"),
+    [
+        ({"a": "1", "db": "1"}, {"a": "2", "db": "2"}, "db"),
+        ({"a": "1", "db": "1"}, {"a": "2"}, "db"),
+        ({"a": "1"}, {"a": "2", "db": "2"}, "db"),
+        ({}, {"stale": "1"}, "db"),
+        ({"a": "1"}, {}, ""),
+    ],
+)
+def test_nothing_is_mixed_into_data(volume: Path, first: Files, second: Files, conflict: str) -> None:
+    deploy(volume, first)
+    put(volume, {"db": "x"})
+    assert (deploy(volume, second), files_of(volume)) == (conflict, first | {"db": "x"})
+
+
+def test_conflict_ends_when_the_file_is_made_equal(volume: Path) -> None:
+    deploy(volume, {"a": "1", "b": "1"})
+    put(volume, {"a": "2"})
+    assert (deploy(volume, {"a": "2", "b": "2"}), files_of(volume)) == ("", {"a": "2", "b": "2"})
+
+
+@pytest.mark.parametrize("following", [{"a": "1", "b": "1"}, {"a": "2"}, {}])
+def test_interrupted_update_is_finished_or_undone(volume: Path, following: Files) -> None:
+    staged = stage(volume, {"a": "1", "b": "1"})
+    staged.place_of("b").unlink()
+    with pytest.raises(FileNotFoundError):
+        sync_tree(volume, staged)
+    assert (read_record(volume).version, files_of(volume)) == ("", {"a": "1"})
+    assert (deploy(volume, following), files_of(volume)) == ("", following)
+    assert (volume / RECORD_NAME).exists() == bool(following)
+
+
+@pytest.mark.parametrize(("name", "target"), [("a", ""), ("a/b", "b"), (RECORD_NAME, "b")])
+def test_link_of_a_container_is_not_followed(volume: Path, tmp_path: Path, name: str, target: str) -> None:
+    host = put(tmp_path / "host", {"b": "1"})
+    deploy(volume, {"a/b": "1"})
+    (volume / name).rename(tmp_path / "away")
+    (volume / name).symlink_to(host / target)
+    assert deploy(volume, {"a/b": "2", "a/c": "2"})
+    assert files_of(host) == {"b": "1"}
+
+
+def test_forged_record_deletes_nothing_outside(volume: Path, tmp_path: Path) -> None:
+    put(tmp_path, {"host": "1"})
+    (volume / RECORD_NAME).write_bytes(msgspec.msgpack.encode({"pending": {"../host": [["any", 0, 0]]}}))
+    deploy(volume, {"a": "1"})
+    assert (tmp_path / "host").exists()
+
+
+@pytest.mark.parametrize(
+    "entries",
+    [
+        b'["..","folder",0]\n',
+        b'["/a","file",0]\n',
+        b'["a","link",0,1]\n/["a/b","file",0]\n',
+        b'["a","link",0,1]\n/["a","file",0]\n',
+        b'["a","file",2541]\n',
+        pytest.param(b'["a","file",0]' + b" " * MAX_HEADER_BYTES, id="long"),
+    ],
+)
+def test_archive_that_is_no_plain_tree_is_refused(volume: Path, entries: bytes) -> None:
+    with pytest.raises(ValueError, match=r"Expected|misplaced"):
+        StagedTree(volume, "").unpack(io.BytesIO(MAGIC + entries))
