@@ -87,14 +87,14 @@ class ProjectMounts:
         container = client.inspect_container(external_id)
         for lender in container["HostConfig"].get("VolumesFrom") or ():
             with suppress(docker.errors.NotFound):
-                if (found := client.inspect_container(lender))["State"]["Status"] == "created":
-                    self._deliver_to(client, found)
+                self._deliver_to(client, client.inspect_container(lender), is_lender=True)
         self._deliver_to(client, container)
 
-    def _deliver_to(self, client: docker.APIClient, container: Mapping[str, Any]) -> None:
+    def _deliver_to(self, client: docker.APIClient, container: Mapping[str, Any], *, is_lender: bool = False) -> None:
+        """Deliver to one container. A lender that has not run since a reboot has no secrets, and is skipped."""
         uuid = (container["Config"].get("Labels") or {}).get(UUID_LABEL, "")
         own, secrets, warnings = self.folders.folder_of(uuid), self._secrets.folder_of(uuid), []
-        if container["State"]["Running"] or not (own / _PLAN).exists():
+        if container["State"]["Running"] or not (own / _PLAN).exists() or (is_lender and not secrets.exists()):
             return
         unowned = []
         for each in msgspec.json.decode((own / _PLAN).read_bytes(), type=list[Delivery]):

@@ -11,14 +11,15 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
-from typing import IO, NamedTuple
+from typing import IO, Annotated, NamedTuple
 
 import msgspec
 
-from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, RECORD_NAME, TreeEntry, TreePath
+from node.model.file_trees import MAGIC, MAX_FILES, MAX_HEADER_BYTES, RECORD_NAME, TreeEntry, TreePath
+from node.runtime.untrusted_files import open_regular, pin_inode
 
 CHUNK_BYTES = 1 << 20
 _ABSENT, _FOLDER, _UNKNOWN, _ANY = "", "folder", "unknown", "any"
@@ -33,12 +34,15 @@ class FileVersion(NamedTuple):
     size_bytes: int = 0
 
 
+_Candidates = Annotated[list[FileVersion], msgspec.Meta(max_length=4)]
+
+
 class SyncRecord(msgspec.Struct, frozen=True):
     """The version of the project's files that a volume has."""
 
     version: str = ""
-    files: dict[TreePath, FileVersion] = {}
-    pending: dict[TreePath, list[FileVersion]] = {}
+    files: Annotated[dict[TreePath, FileVersion], msgspec.Meta(max_length=MAX_FILES)] = {}
+    pending: Annotated[dict[TreePath, _Candidates], msgspec.Meta(max_length=2 * MAX_FILES)] = {}
     """What unfinished updates may have put at each path. The next update finishes or undoes them."""
 
 
@@ -62,7 +66,8 @@ class StagedTree:
             entry, left = msgspec.json.decode(line, type=TreeEntry), left - len(line)
             parent = entry.path.rpartition("/")[0]
             is_orphan = parent and self.files.get(parent, FileVersion()).fingerprint != _FOLDER
-            if left < 0 or is_orphan or entry.path in self.files or entry.path == RECORD_NAME:
+            is_too_large = left < 0 or len(self.files) >= MAX_FILES
+            if is_too_large or is_orphan or entry.path in self.files or entry.path == RECORD_NAME:
                 raise ValueError("the archive has a misplaced entry, or too many")
             self.add(entry, archive)
 
@@ -83,24 +88,9 @@ class StagedTree:
         self.files[entry.path] = FileVersion(fingerprint, entry.mode, entry.size_bytes)
 
 
-@contextmanager
-def _pinned(root: Path, path: str) -> Iterator[Path]:
-    """Yield a name for the inode at `path` below `root` that no rename can redirect. Links are not followed."""
-    descriptor = os.open(root, os.O_PATH)
-    try:
-        for part in PurePosixPath(path).parts:
-            parent, descriptor = descriptor, os.open(part, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
-            os.close(parent)
-        if stat.S_IFMT(os.fstat(descriptor).st_mode) not in (stat.S_IFREG, stat.S_IFDIR):
-            raise NotADirectoryError(f"{path[:100]} is neither a file nor a folder")
-        yield Path(f"/proc/self/fd/{descriptor}")
-    finally:
-        os.close(descriptor)
-
-
 def _fingerprint(root: Path, path: str, max_bytes: int) -> str:
     folder, _, name = path.rpartition("/")
-    with suppress(FileNotFoundError, NotADirectoryError), _pinned(root, folder) as parent:
+    with suppress(FileNotFoundError, NotADirectoryError), pin_inode(root, folder) as parent:
         found = (parent / name).lstat()
         if stat.S_ISDIR(found.st_mode):
             return _FOLDER
@@ -108,15 +98,15 @@ def _fingerprint(root: Path, path: str, max_bytes: int) -> str:
             return "link " + hashlib.sha256(os.readlink(bytes(parent / name))).hexdigest()
         if not stat.S_ISREG(found.st_mode) or found.st_size > max_bytes:
             return _UNKNOWN
-        with _pinned(parent, name) as pinned, pinned.open("rb") as file:
+        with open_regular(parent, name) as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     return _ABSENT
 
 
 def read_record(root: Path) -> SyncRecord:
     """Return the record of a volume. Without a valid one, all its files count as data."""
-    unusable = FileNotFoundError, NotADirectoryError, IsADirectoryError, ValueError, RecursionError
-    with suppress(*unusable), _pinned(root, RECORD_NAME) as pinned, pinned.open("rb") as file:
+    unusable = FileNotFoundError, NotADirectoryError, ValueError, RecursionError
+    with suppress(*unusable), open_regular(root, RECORD_NAME) as file:
         return msgspec.msgpack.decode(file.read(4 * MAX_HEADER_BYTES), type=SyncRecord)
     return SyncRecord()
 
@@ -145,7 +135,7 @@ def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
     record = read_record(root)
     paths = {*record.files, *staged.files}
     changed = {path for path in paths if record.files.get(path) != staged.files.get(path)} | {*record.pending}
-    parents = {str(each) for path in changed for each in PurePosixPath(path).parents[:-1]}
+    parents = {str(each) for path in changed & staged.files.keys() for each in PurePosixPath(path).parents[:-1]}
     wanted = {path: staged.files.get(path, FileVersion()) for path in sorted(changed | parents)}
     outdated, conflict = _compare(root, record, wanted)
     if outdated and not record.pending and _has_content(record.files) != _has_content(staged.files):
@@ -163,7 +153,7 @@ def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
         if path in outdated:
             _install(root, path, staged.place_of(path), in_place=in_place and outdated[path] != _ABSENT)
         if path in changed:
-            with suppress(NotADirectoryError), _pinned(root, path) as pinned:
+            with suppress(NotADirectoryError), pin_inode(root, path) as pinned:
                 pinned.chmod(wanted[path].mode)
     _write_record(root, SyncRecord(staged.version, staged.files), staged.folder)
     if not staged.files:
@@ -196,7 +186,7 @@ def _find_data(root: Path, own: set[str]) -> str:
 
 def _remove(root: Path, path: str, *, is_folder: bool) -> None:
     folder, _, name = path.rpartition("/")
-    with _pinned(root, folder) as parent:
+    with pin_inode(root, folder) as parent:
         if is_folder:
             with suppress(OSError):  # A folder with data stays.
                 (parent / name).rmdir()
@@ -207,10 +197,10 @@ def _remove(root: Path, path: str, *, is_folder: bool) -> None:
 def _install(root: Path, path: str, staged: Path, *, in_place: bool) -> None:
     """Put a staged entry in place, with the owner of what it replaces, or else of its folder."""
     folder, _, name = path.rpartition("/")
-    with _pinned(root, folder) as parent:
+    with pin_inode(root, folder) as parent:
         if in_place:
-            with _pinned(parent, name) as pinned:
-                shutil.copyfile(staged, pinned)
+            with staged.open("rb") as source, open_regular(parent, name, "wb") as file:
+                shutil.copyfileobj(source, file)
             return
         owner = (parent / name).lstat() if os.path.lexists(parent / name) else parent.stat()
         os.lchown(staged, owner.st_uid, owner.st_gid)
@@ -220,5 +210,5 @@ def _install(root: Path, path: str, staged: Path, *, in_place: bool) -> None:
 def give_to(root: Path, uid: int, gid: int) -> None:
     """Change the owner of a volume's top folder, and of the project's files in it."""
     for path in (*read_record(root).files, RECORD_NAME, ""):
-        with suppress(FileNotFoundError, NotADirectoryError), _pinned(root, path) as pinned:
+        with suppress(FileNotFoundError, NotADirectoryError), pin_inode(root, path) as pinned:
             os.chown(pinned, uid, gid)

@@ -13,8 +13,10 @@ RECORD_NAME = ".corral-files"
 """The file at the top of a volume that lists what came from the project."""
 PAYLOAD_NAME = "payload"
 """The only file of an image that carries content: a file or an archive, encrypted with its own SHA-256 digest."""
+MAX_FILES = 100_000
+"""Maximum number of entries in an archive."""
 MAX_HEADER_BYTES = 16 << 20
-"""Maximum size of all JSON lines of an archive, which is enough for about 150,000 files."""
+"""Maximum size of all JSON lines of an archive."""
 NOT_UPDATED = "the project's changes are not applied to "
 """The start of a container's message if a change would overwrite data; the mount's target and a colon follow."""
 

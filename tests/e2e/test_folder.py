@@ -84,3 +84,13 @@ def test_replicas_share_a_file_and_a_link_in_its_volume_leads_nowhere(run: Shell
     run(f"{WEB} sh -ec 'cd /.corral/*; ln -sf /etc/passwd file'")
     assert run(f"{WEB} cat /app.conf") == "2"
     assert "something else in the place" in run("node compose stop; ! node compose start -d --wait-timeout 5 2>&1")
+
+
+def test_inherited_file_is_restored_from_a_backup(cluster: Cluster, run: Shell) -> None:
+    describe(run, web=IDLE | {"volumes_from": ["lender"]}, lender=IDLE | {"volumes": ["./app.db:/app.db"]})
+    run(f"echo 1 > app.db; {UP}; {WEB} sh -c 'echo 2 >> /app.db'")
+    cluster.node("h1", "volume", "backup", volume := volume_of(run, "app.db"))
+    run(f"{WEB} sh -c 'echo 3 >> /app.db'")
+    cluster.node("h1", "volume", "restore", volume, "--yes")
+    assert run(f"{UP}; {WEB} cat /app.db").split() == ["1", "2"]
+    cluster.node("h1", "volume", "rm", run("node volume ls | grep -o 'shop_app.db[^ ]*before[^ ]*'"), "--yes")

@@ -21,7 +21,7 @@ from node.cli.compose.report import Report
 from node.cli.local_images import ImageInventory, add_image
 from node.cli.session import ApiSession
 from node.compose.beside import PackedPath, PathKind, RelativeMountError
-from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, PAYLOAD_NAME, RECORD_NAME, TreeEntry
+from node.model.file_trees import MAGIC, MAX_FILES, MAX_HEADER_BYTES, PAYLOAD_NAME, RECORD_NAME, TreeEntry
 from node.model.folder_archives import ArchiveEntry, read_archive, write_archive
 from node.model.local_images import local_reference
 from node.plan.host.image_archives import tar_header
@@ -128,9 +128,9 @@ def read_content(root: Path, mount_points: Mapping[str, PathKind]) -> Iterator[b
         return
     yield MAGIC
     left = MAX_HEADER_BYTES
-    for entry in _walk(root, root, mount_points):
+    for count, entry in enumerate(_walk(root, root, mount_points), 1):
         yield (line := msgspec.json.encode(entry) + b"\n")
-        if (left := left - len(line)) < 0:
+        if (left := left - len(line)) < 0 or count > MAX_FILES:
             raise ValueError("it has too many files")
         if entry.kind == "link":
             yield os.readlink(bytes(root / entry.path))

@@ -15,7 +15,9 @@ OWN_FILES = {
     "own_containers.py": 1,
     "pulled.py": 1,
     "rsync.py": 1,
-    "secret_folder.py": 3,
+    "secret_folder.py": 4,
+    "project_mounts.py": 5,
+    "tree_sync.py": 4,
     "build_context.py": 2,
     "buildkit.py": 2,
     "data_folders.py": 1,
@@ -25,7 +27,7 @@ OWN_FILES = {
     "memory_images.py": 2,
 }
 """How often modules of the engine read files that no container can write: their own notes and pipes, /proc, the
-build context of the user who runs the command, and tar archives in memory."""
+build context of the user who runs the command, tar archives in memory or from Docker, and staged project files."""
 
 
 def test_huge_file_of_any_bytes_gives_its_head(tmp_path: Path) -> None:
