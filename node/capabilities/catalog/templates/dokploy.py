@@ -324,13 +324,16 @@ class _Conversion:
         inside = [each for each in self._files if f"{each}/".startswith(f"{path}/".lstrip("/"))]
         is_read_only = "ro" in flags.split(",")
         inside = [each for each in inside if self._files[each] or self._mounts_empty_file(each, path, target)]
-        if inside and not is_read_only:
-            self._warn(f"the application cannot change the template's files at {target}: they are mounted read-only")
         for each in inside:
             content = self._variables.for_compose(self._files[each])
-            config = {"source": self._declare("configs", each, {"content": content})}
+            config: Json = {"source": self._declare("configs", each, {"content": content})}
             config["target"] = posixpath.normpath(f"{target}/{posixpath.relpath(f'/{each}', f'/{path}')}")
-            config |= {"mode": "0555"} if self._files[each].startswith("#!") else {}
+            mode = 0o555 if self._files[each].startswith("#!") else 0o444
+            config["mode"] = f"0{mode if is_read_only else mode | 0o200:o}"
+            if not is_read_only:
+                config |= {"x-kind": "project-file", "x-shared": bool(content)}
+                volume = self._declare("volumes", f"{each}/file", {})  # An earlier version may have a folder there.
+                yield f"{volume}:{config['target']}"
             service.setdefault("configs", []).append(config)
         if path not in inside:
             # As a folder of the host does, a volume under the template's files hides those of the image.

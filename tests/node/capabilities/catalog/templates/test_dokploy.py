@@ -214,9 +214,10 @@ def test_files_become_configs_and_folders_volumes() -> None:
     launch, secrets = web_of(version), planned(version, pw="pw").secrets
     assert {each.target: (secrets[each.name], each.mode) for each in launch.secrets} == {
         "/etc/app.conf": (b"pass pw $host ${other} $$", 0o444),
-        "/init/sub/run.sh": (b"#!/bin/sh", 0o555),
+        "/init/sub/run.sh": (b"#!/bin/sh", 0o755),
     }
     assert launch.data_volumes == (
+        "app_files-init-sub-run-sh-file-6467e5:/init/sub/run.sh",
         "app_files-init:/init:nocopy",
         "app_files-data:/data",
         "app_own:/own",
@@ -292,7 +293,8 @@ def test_an_unknown_escape_keeps_its_backslash(quote: str, rest: bytes) -> None:
 @pytest.mark.parametrize(("path", "target"), [("app.conf", "/etc/app"), ("app", "/app/.env")])
 def test_an_empty_file_stays_a_file(path: str, target: str) -> None:
     version = convert(f'config.mounts = [{{filePath = "{path}", content = ""}}]', volumes=[f"../files/{path}:{target}"])
-    assert ([each.target for each in web_of(version).secrets], web_of(version).data_volumes) == ([target], ())
+    assert [(each.target, each.kind) for each in web_of(version).secrets] == [(target, "project-file")]
+    assert web_of(version).volume_at(target)
     assert list(planned(version).secrets.values()) == [b""]
 
 
@@ -307,7 +309,6 @@ def test_an_empty_file_hides_no_data_of_a_folder(path: str, warning: str) -> Non
     ("toml", "settings", "warning"),
     [
         ('config.mounts = [{name = "a", mountPath = "/a"}]', {}, "has no filePath"),
-        ('config.mounts = [{filePath = "a", content = "a"}]', {"volumes": ["../files/a:/a"]}, "read-only"),
         ("", {"top": {"volumes": {"a": {"external": True}}}}, "not external"),
         ('config.env.A = "${password}"', {"hostname": "${A}"}, "plain text"),
         (DOMAIN, {"ports": [8000, 800]}, "port 800:"),
