@@ -4,7 +4,7 @@ Each service gets a scheduling rule: a label that constrains it to the host of t
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 import msgspec
@@ -14,7 +14,7 @@ from node.compose.document import Value
 from node.compose.keys import read_keys
 from node.compose.project import Project, with_launches
 from node.model import LaunchConfig, ServiceConfig
-from node.state.resources.volumes import local_folders
+from node.state.resources.volumes import local_folders, sources_of
 from node.state.rules.affinity import is_global, pinned_host, pinned_to
 from node.state.units import launches_of
 
@@ -56,17 +56,58 @@ def host_of(config: ServiceConfig) -> str:
     return max(pinned_host(each.labels) for each in launches_of(config.launch, config.sidekicks))
 
 
+def pick_common_host(project: Project, hosts: Mapping[str, Collection[str]]) -> str:
+    """Return the host for a new stack that `why_one_host` applies to; "" if there is no choice to make, or no good one.
+
+    `hosts` has the volumes and folders of each host by its name, the preferred host first.
+    """
+    sources = {name for _, launch in _launches(project) for name in sources_of(launch)}
+    homes = [
+        host
+        for host, names in hosts.items()
+        if any(name in sources or name.startswith(f"{project.name}_") for name in names)
+    ]
+    return "" if len(hosts) < 2 or len(homes) > 1 else (homes or [*hosts])[0]
+
+
+def why_one_host(project: Project) -> str:
+    """Return why a project's services must share a host; "" if they need not, or if the files are for a cluster."""
+    launches = _launches(project)
+    is_placed = any(
+        config.scale > 1
+        or launch.devices
+        or launch.device_requests
+        or any(".scheduler." in key for key in launch.labels)
+        for config, launch in launches
+    )
+    if is_placed or project.is_legacy or len(project.services) < 2:
+        return ""
+    for config, launch in launches:
+        if any(each.partition(":")[0].endswith("/docker.sock") for each in launch.data_volumes):
+            return f"{config.name} uses Docker's socket"
+        if "host" in (launch.network_mode, launch.pid_mode, launch.ipc_mode):
+            return f"{config.name} shares a namespace with its host"
+    return ""
+
+
+def _launches(project: Project) -> list[tuple[ServiceConfig, LaunchConfig]]:
+    configs = (each.config for each in project.services.values())
+    return [(config, launch) for config in configs for launch in launches_of(config.launch, config.sidekicks)]
+
+
 def find_host_dependencies(project: Project) -> Iterator[str]:
     """Yield `SERVICE uses PATH` for each Docker socket, device or host folder that a service mounts.
 
-    Services that run on every host or have a scheduling rule on hosts are skipped.
+    Services that run on every host or have a scheduling rule on hosts are skipped. So are folders that the project
+    writes to, since the scheduler keeps their users with the data.
     """
+    written = {path for _, launch in _launches(project) for path, writes in local_folders(launch).items() if writes}
     for config in (each.config for each in project.services.values()):
         labels = config.launch.labels
         if is_global(labels) or any(":host_label" in name for name in labels):
             continue
         for launch in launches_of(config.launch, config.sidekicks):
             sockets = [each for each in launch.data_volumes if each.partition(":")[0].endswith("/docker.sock")]
-            folders = [path for path in local_folders(launch) if path not in project.relative_mounts]
+            folders = [path for path in local_folders(launch) if path not in {*written, *project.relative_mounts}]
             for each in (*sockets, *launch.devices, *folders):
                 yield f"{config.name} uses {each.partition(':')[0]}"

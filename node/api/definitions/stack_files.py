@@ -5,6 +5,7 @@ that command without pausing, so the MAX_ constants bound the work per stack.  T
 but neither the files nor the environment variables of this host.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Literal
@@ -37,7 +38,8 @@ from node.compose.project import (
 from node.http.server.errors import ApiError
 from node.model import Container, Service, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
-from node.state.resources.volumes import anonymous_paths
+from node.state.resources.volumes import anonymous_paths, data_on_host
+from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
@@ -83,6 +85,21 @@ def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
     return project
 
 
+def _on_one_host(project: Project, state: State, environment_id: int, rows: Sequence[Service]) -> Project:
+    """Pin a new stack that needs one host, as `compose up` does; a stack with services (`rows`) keeps its pin."""
+    from node.compose.pinning import pick_common_host, pin_project, why_one_host
+
+    host = max((each.launch.labels.get(ON_LABEL, "") for each in rows), default="")
+    if not rows and (why := why_one_host(project)):
+        load = Counter(each.host_id for each in state.containers.values() if each.removed is None)
+        hosts = [each for each in state.hosts.values() if each.environment_id == environment_id and not each.removed]
+        hosts.sort(key=lambda each: (each.state != "active" or not each.up, load[each.id]))
+        held = {each.name.lower(): [one.name for one in data_on_host(state, each.id)] for each in hosts}
+        if host := pick_common_host(project, held):
+            project = replace(project, warnings=(*project.warnings, f"the stack is kept on host {host}, since {why}"))
+    return pin_project(project, host, {ON_LABEL: host}) if host else project
+
+
 def _plan(
     stack: Stack | CreateStack,
     files: StackFiles,
@@ -98,6 +115,7 @@ def _plan(
     state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
     if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
         project = replace(project, is_isolated=True)
+    project = _on_one_host(project, state, stack.environment_id, rows)
     secrets.check_old_data(each.config for each in project.services.values())
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():

@@ -266,8 +266,8 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     again.  With files of version 1, that is the only way in which services get new containers.
     """
     pull, builds, adopts, yes = (given.pop(name) for name in ("pull", "build", "adopt", "yes"))
-    where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"))
-    if sum(map(bool, where)) > 1:
+    where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"), adopts)
+    if sum(map(bool, (where.on, where.here, where.anywhere))) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
     options = _plan_options(given, builds=builds, adopts=adopts)
     deploys = not (only_plan or options.rollback)

@@ -5,6 +5,7 @@ of relative paths.
 """
 
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -14,7 +15,7 @@ from node.cli.compose.report import Report
 from node.cli.compose.revisions import base_name, own_secrets
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
-from node.cli.names import REMOVED_STATES
+from node.cli.names import REMOVED_STATES, UNREACHABLE_STATES
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, own_member
 from node.compose.beside import (
@@ -25,7 +26,7 @@ from node.compose.beside import (
     may_be_checkout_of,
     plan_relative_mounts,
 )
-from node.compose.pinning import find_host_dependencies, host_of, pin_project
+from node.compose.pinning import find_host_dependencies, host_of, pick_common_host, pin_project, why_one_host
 from node.compose.project import Project
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.model.file_trees import MAGIC, NOT_UPDATED
@@ -49,6 +50,8 @@ class HostPinning(NamedTuple):
     here: bool = False
     """Whether to pin the stack to the host on which this command runs."""
     anywhere: bool = False
+    adopts: bool = False
+    """Whether containers of Docker Compose are taken over, whose host is not known yet."""
 
     @property
     def flags(self) -> list[str]:
@@ -72,6 +75,10 @@ def adapt_to_cluster(
     if host := _choose_host(project, stack, where):
         project = pin_project(project, host, {} if project.host else {ON_LABEL: host})
         report.info(f"Stack {project.name} is kept on host {host}")
+    elif host := _default_host(project, stack, where):
+        why = why_one_host(project)
+        project = pin_project(project, host, {ON_LABEL: host})
+        report.info(f"Stack {project.name} is kept on host {host}, since {why}: --on HOST and --anywhere change that")
     elif (signs := list(find_host_dependencies(project))) and len(_hosts(session)) > 1:
         report.warn(f"{', '.join(signs[:3])} of whichever host it gets: `up --on HOST` keeps the stack on one host")
     _check_data_stays(project, stack)
@@ -125,6 +132,21 @@ def _choose_host(project: Project, stack: RemoteStack, where: HostPinning) -> st
     if project.host and (where.anywhere or host != project.host):
         raise CliError(f"the files keep the stack on host {project.host}", try_="change `on` of `x-corral` there")
     return host
+
+
+def _default_host(project: Project, stack: RemoteStack, where: HostPinning) -> str:
+    """Return the host for a new stack that needs one: that with its data, or else that with the fewest containers."""
+    if stack.services or where.anywhere or where.adopts or not why_one_host(project):
+        return ""
+    rows, volumes, containers = (stack.session.list(kind, removed_null="") for kind in ("host", "volume", "container"))
+    load = Counter(each.get("hostId") for each in containers)
+    rows.sort(
+        key=lambda row: (row["state"] != "active" or row.get("agentState") in UNREACHABLE_STATES, load[row["id"]])
+    )
+    held = {
+        row["name"].lower(): [each["name"] or "" for each in volumes if each["hostId"] == row["id"]] for row in rows
+    }
+    return pick_common_host(project, held)
 
 
 def _check_data_stays(project: Project, stack: RemoteStack) -> None:

@@ -229,6 +229,29 @@ def test_stack_stays_on_its_host_until_it_is_let_go(compose: Compose, served: Se
     assert "corral" not in str(launch(served).labels)
 
 
+PROXIED = "services: {web: {image: a}, db: {image: b}, proxy: {image: c, volumes: ['/var/run/docker.sock:/sock']}}"
+
+
+def test_new_stack_that_uses_dockers_socket_is_kept_on_one_host(compose: Compose, served: Served) -> None:
+    write(PROXIED)
+    assert "since proxy uses Docker's socket" in compose("up -d").err
+    assert (len(hosts(served)), compose("diff").code) == (1, 0)
+    lines(compose("up -d --anywhere"))
+    assert "is kept on" not in compose("up -d").err
+
+
+def test_default_host_is_the_one_with_the_stacks_data(compose: Compose, served: Served) -> None:
+    write(PROXIED.replace("image: b", "image: b, volumes: ['./data:/data']"))
+    for command in ("up -d --on h3", "down", "up -d"):
+        lines(compose(command))
+    assert hosts(served) == {"h3"}
+
+
+def test_written_folder_of_a_host_needs_no_advice(compose: Compose) -> None:
+    project("/srv/data:/data")
+    assert "--on" not in compose("up --plan").err
+
+
 def test_stack_with_data_does_not_change_its_host(compose: Compose, served: Served, typed: Typed) -> None:
     project("db:/db", top="x-corral: {on: h2}")
     lines(compose("up -d"))

@@ -251,3 +251,12 @@ async def test_balancer_with_an_earlier_default_image_is_not_replaced_by_the_sam
     assert (await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)).status == 202
     balancer = services(replica)["lb"]
     assert (balancer.launch.image, balancer.upgrade) == ("haproxy:3.2.6", None)
+
+
+async def test_stack_that_shares_the_hosts_network_is_kept_on_one_host_through_upgrades() -> None:
+    text = "services: {web: {image: 'web:$TAG', network_mode: host}, db: {image: 'db:$TAG'}}"
+    replica, client, stack = await shop(dockerCompose=text, rancherCompose="", startOnCreate=True)
+    assert "the stack is kept on host h1, since web shares a namespace with its host" in stack["warnings"]
+    await client.post(f"{STACKS}/{stack['id']}?action=upgrade", {"environment": {"TAG": "2"}})
+    found = {row.launch.image: row.launch.labels["corral.on"] for row in services(replica).values()}
+    assert found == {"web:2": "h1", "db:2": "h1"}
