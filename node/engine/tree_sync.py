@@ -99,7 +99,10 @@ def _fingerprint(root: Path, path: str, max_bytes: int) -> str:
         if not stat.S_ISREG(found.st_mode) or found.st_size > max_bytes:
             return _UNKNOWN
         with open_regular(parent, name) as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()
+            digest = hashlib.sha256()
+            while file.tell() <= max_bytes and (chunk := file.read(CHUNK_BYTES)):
+                digest.update(chunk)
+            return digest.hexdigest()
     return _ABSENT
 
 
