@@ -152,11 +152,13 @@ NEEDS_MORE = (
 
 @pytest.mark.parametrize("case", [each for each in ACCEPTED if each.stem not in NEEDS_MORE], ids=lambda path: path.stem)
 def test_cluster_has_and_exports_what_the_files_say(
-    compose: Compose, typed: Typed, case: Path, monkeypatch: pytest.MonkeyPatch
+    compose: Compose, typed: Typed, served: Served, case: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in VARIABLES.items():
         monkeypatch.setenv(name, value)
+    served.do(give_key, served.replica)
     write(case.read_text())
+    Path("settings.php").touch()  # The case spec-folders mounts it.
     lines(compose("-p shop create"))
     assert compose("-p shop diff --json").json == []
     typed("stack", "export", "shop", "-o", "exported")
