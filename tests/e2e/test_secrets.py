@@ -72,7 +72,8 @@ def check_files(cluster: Cluster) -> None:
 
 
 def is_equal(cluster: Cluster, host: str, value: str) -> bool:
-    url = f"{API}/secrets/{cluster.rows(host, 'secrets')[0]['id']}/?action=compare"
+    [secret] = (row for row in cluster.rows(host, "secrets") if row["name"] == "db")
+    url = f"{API}/secrets/{secret['id']}/?action=compare"
     return bool(cluster.api(host, "POST", url, {"value": b64encode(value.encode()).decode()}).body["equal"])
 
 
