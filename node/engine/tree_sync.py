@@ -4,6 +4,9 @@ This is a three-way merge between the new version, the volume, and a record of t
 conflict rejects the whole update, so two states of a database are never mixed. The record is in the volume, so moves
 and backups keep it. Archive, record and volume are untrusted, and may change meanwhile: no link is followed, and no
 device is opened. All functions block, and raise OSError.
+
+Other containers may run meanwhile. So each file is compared again when it is replaced, under a lease that keeps writers
+out. A conflict at that time interrupts the update, and the next one finishes or undoes it.
 """
 
 import ctypes
@@ -19,7 +22,7 @@ from typing import IO, Annotated, NamedTuple
 import msgspec
 
 from node.model.file_trees import MAGIC, MAX_FILES, MAX_HEADER_BYTES, RECORD_NAME, TreeEntry, TreePath
-from node.runtime.untrusted_files import open_regular, pin_inode
+from node.runtime.untrusted_files import open_regular, pin_inode, take_lease
 
 CHUNK_BYTES = 1 << 20
 _ABSENT, _FOLDER, _UNKNOWN, _ANY = "", "folder", "unknown", "any"
@@ -32,6 +35,11 @@ class FileVersion(NamedTuple):
     fingerprint: str = _ABSENT
     mode: int = 0
     size_bytes: int = 0
+
+    @property
+    def is_regular(self) -> bool:
+        """Whether the entry is a regular file whose content is known."""
+        return len(self.fingerprint) == 2 * hashlib.sha256().digest_size
 
 
 _Candidates = Annotated[list[FileVersion], msgspec.Meta(max_length=4)]
@@ -99,11 +107,15 @@ def _fingerprint(root: Path, path: str, max_bytes: int) -> str:
         if not stat.S_ISREG(found.st_mode) or found.st_size > max_bytes:
             return _UNKNOWN
         with open_regular(parent, name) as file:
-            digest = hashlib.sha256()
-            while file.tell() <= max_bytes and (chunk := file.read(CHUNK_BYTES)):
-                digest.update(chunk)
-            return digest.hexdigest()
+            return _digest(file, max_bytes)
     return _ABSENT
+
+
+def _digest(file: IO[bytes], max_bytes: int) -> str:
+    digest = hashlib.sha256()
+    while file.tell() <= max_bytes and (chunk := file.read(CHUNK_BYTES)):
+        digest.update(chunk)
+    return digest.hexdigest()
 
 
 def read_record(root: Path) -> SyncRecord:
@@ -146,18 +158,17 @@ def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
     if conflict or not wanted:
         return conflict if _has_content(staged.files) else ""
     pending = {
-        path: [*{*record.pending.get(path, ()), FileVersion(_ANY) if in_place else wanted[path]}] for path in changed
+        path: [*{*record.pending.get(path, ()), wanted[path]._replace(fingerprint=_ANY) if in_place else wanted[path]}]
+        for path in changed
     }
     _write_record(root, SyncRecord("", record.files, pending), staged.folder)
-    for path, fingerprint in reversed(outdated.items()):
-        if fingerprint == _FOLDER or (fingerprint and wanted[path].fingerprint in (_ABSENT, _FOLDER)):
-            _remove(root, path, is_folder=fingerprint == _FOLDER)
-    for path in filter(staged.files.get, wanted):
-        if path in outdated:
-            _install(root, path, staged.place_of(path), in_place=in_place and outdated[path] != _ABSENT)
-        if path in changed:
-            with suppress(NotADirectoryError), pin_inode(root, path) as pinned:
-                pinned.chmod(wanted[path].mode)
+    if conflict := _apply(root, staged, outdated, in_place=in_place):
+        pending.pop(conflict, None)  # This update has put nothing there, so its rollback has nothing to undo.
+        _write_record(root, SyncRecord("", record.files, pending), staged.folder)
+        return conflict
+    for path in changed & staged.files.keys():
+        with suppress(FileNotFoundError, NotADirectoryError), pin_inode(root, path) as pinned:
+            pinned.chmod(wanted[path].mode)
     _write_record(root, SyncRecord(staged.version, staged.files), staged.folder)
     if not staged.files:
         (root / RECORD_NAME).unlink()  # Databases initialize only an empty folder.
@@ -168,17 +179,25 @@ def _has_content(files: Mapping[str, FileVersion]) -> bool:
     return any(each.fingerprint != _FOLDER for each in files.values())
 
 
-def _compare(root: Path, record: SyncRecord, wanted: Mapping[str, FileVersion]) -> tuple[dict[str, str], str]:
-    """Return the fingerprints of the paths that are not as wanted, and the first path that a container has written."""
+def _compare(root: Path, record: SyncRecord, wanted: Mapping[str, FileVersion]) -> tuple[dict[str, FileVersion], str]:
+    """Return what is at the paths that are not as wanted, and the first path that a container has written or writes."""
     outdated = {}
     for path, version in wanted.items():
         known = (FileVersion(), version, record.files.get(path, version), *record.pending.get(path, ()))
-        found = _fingerprint(root, path, max(each.size_bytes for each in known))
-        if not any(each.fingerprint in (found, _ANY) for each in known):
+        max_bytes = max(each.size_bytes for each in known)
+        found = FileVersion(_fingerprint(root, path, max_bytes), size_bytes=max_bytes)
+        if found.fingerprint == version.fingerprint:
+            continue
+        is_known = any(each.fingerprint in (found.fingerprint, _ANY) for each in known)
+        if not is_known or (found.is_regular and _has_writer(root, path)):
             return {}, path
-        if found != version.fingerprint:
-            outdated[path] = found
+        outdated[path] = found
     return outdated, ""
+
+
+def _has_writer(root: Path, path: str) -> bool:
+    with open_regular(root, path) as file:
+        return not take_lease(file)
 
 
 def _find_data(root: Path, own: set[str]) -> str:
@@ -187,27 +206,78 @@ def _find_data(root: Path, own: set[str]) -> str:
     return next((each for each in paths if each not in own and each != RECORD_NAME), "")
 
 
-def _remove(root: Path, path: str, *, is_folder: bool) -> None:
-    folder, _, name = path.rpartition("/")
-    with pin_inode(root, folder) as parent:
-        if is_folder:
-            with suppress(OSError):  # A folder with data stays.
-                (parent / name).rmdir()
-        else:
-            (parent / name).unlink()
+def _apply(root: Path, staged: StagedTree, outdated: Mapping[str, FileVersion], *, in_place: bool) -> str:
+    """Remove and replace the `outdated` entries. Stop at one that has changed since, and return its path; else ""."""
+    removed = [path for path in reversed([*outdated]) if path not in staged.files]
+    for path in (*removed, *filter(staged.files.get, outdated)):
+        folder, _, name = path.rpartition("/")
+        with pin_inode(root, folder) as parent:
+            if path not in staged.files:
+                is_done = _remove(parent / name, outdated[path])
+            elif in_place and outdated[path].fingerprint != _ABSENT:
+                is_done = _overwrite(parent / name, outdated[path], staged.place_of(path))
+            else:
+                is_done = _replace(parent / name, outdated[path], staged.place_of(path))
+        if not is_done:
+            return path
+    return ""
 
 
-def _install(root: Path, path: str, staged: Path, *, in_place: bool) -> None:
-    """Put a staged entry in place, with the owner of what it replaces, or else of its folder."""
-    folder, _, name = path.rpartition("/")
-    with pin_inode(root, folder) as parent:
-        if in_place:
-            with staged.open("rb") as source, open_regular(parent, name, "wb") as file:
-                shutil.copyfileobj(source, file)
-            return
-        owner = (parent / name).lstat() if os.path.lexists(parent / name) else parent.stat()
-        os.lchown(staged, owner.st_uid, owner.st_gid)
-        staged.replace(parent / name)
+def _remove(place: Path, expected: FileVersion) -> bool:
+    """Remove an entry. Return False, and leave it, if it is no longer as `expected`."""
+    if expected.fingerprint in (_ABSENT, _FOLDER):
+        with suppress(OSError):  # A folder with data stays.
+            place.rmdir()
+        return True
+    # No lease prevents a rename.  So the entry is moved aside, and deleted only if it is the one that was compared.
+    aside = place.with_name(f".corral-kept-{os.urandom(8).hex()}")
+    if expected.is_regular:
+        with open_regular(place.parent, place.name) as file:
+            if not take_lease(file) or _digest(file, expected.size_bytes) != expected.fingerprint:
+                return False
+            place.rename(aside)
+            is_unchanged = os.path.samestat(aside.lstat(), os.fstat(file.fileno())) and take_lease(file)
+    else:
+        place.rename(aside)
+        is_unchanged = _fingerprint(aside.parent, aside.name, 0) == expected.fingerprint
+    if is_unchanged or _link_if_absent(aside, place):
+        aside.unlink()
+    return is_unchanged
+
+
+def _link_if_absent(source: Path, place: Path) -> bool:
+    try:
+        os.link(source, place, follow_symlinks=False)
+    except FileExistsError:
+        return False
+    return True
+
+
+def _replace(place: Path, expected: FileVersion, staged: Path) -> bool:
+    """Put a staged entry in place, with the owner of what it replaces, or else of its folder; False on a conflict."""
+    owner = place.lstat() if os.path.lexists(place) else place.parent.stat()
+    os.lchown(staged, owner.st_uid, owner.st_gid)
+    if not _remove(place, expected):
+        return False
+    if stat.S_ISDIR(staged.lstat().st_mode):
+        staged.rename(place)  # A folder can only replace an empty folder.
+        return True
+    return _link_if_absent(staged, place)
+
+
+def _overwrite(place: Path, expected: FileVersion, staged: Path) -> bool:
+    """Give a file the staged content. Return False, and leave it, if it is no longer as `expected`."""
+    if _has_writer(place.parent, place.name):
+        return False
+    with staged.open("rb") as source, open_regular(place.parent, place.name, "r+b") as file:
+        # A mere reader prevents this lease, but must not prevent the update: a shell keeps its script open.
+        take_lease(file)
+        if _digest(file, expected.size_bytes) != expected.fingerprint:
+            return False
+        file.seek(0)
+        shutil.copyfileobj(source, file)
+        file.truncate()
+    return True
 
 
 def give_to(root: Path, uid: int, gid: int) -> None:

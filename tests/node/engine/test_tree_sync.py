@@ -1,8 +1,12 @@
 """A project's folder is packed, and merged into a volume that containers write to."""
 
 import io
+import itertools
 import os
+import sys
 import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -77,6 +81,77 @@ def test_nothing_is_mixed_into_data(volume: Path, first: Files, second: Files, c
     deploy(volume, first)
     put(volume, {"db": "x"})
     assert (deploy(volume, second), files_of(volume)) == (conflict, first | {"db": "x"})
+
+
+@pytest.mark.parametrize("in_place", [False, True])
+@pytest.mark.parametrize(("mode", "conflict", "content"), [("a", "a", "1"), ("r", "", "2")])
+def test_open_file_is_a_conflict_only_if_it_can_be_written(
+    volume: Path, in_place: bool, mode: str, conflict: str, content: str
+) -> None:
+    deploy(volume, {"0": "1", "a": "1"})
+    with (volume / "a").open(mode):
+        assert sync_tree(volume, stage(volume, {"0": "2", "a": "2"}), in_place=in_place) == conflict
+    assert files_of(volume) == {"0": content, "a": content}
+
+
+def append(path: Path) -> None:
+    with open(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK), "w") as file:
+        file.write("x")
+
+
+def rename_over(path: Path) -> None:
+    (put(path.parent, {"new": "x"}) / "new").replace(path)
+
+
+def sync_beside(write: Callable[[Path], None], moment: int, volume: Path, files: Files, in_place: bool) -> bool | None:
+    """Write `a` before the merge's system call number `moment`. Return whether that worked; None after the last."""
+    staged, calls, has_written = stage(volume, files), itertools.count(), None
+
+    def before_call(frame: object, event: str, function: object) -> None:
+        nonlocal has_written
+        if event == "c_call" and function.__module__ in ("posix", "fcntl") and next(calls) == moment:
+            has_written = False
+            with suppress(BlockingIOError):
+                write(volume / "a")
+                has_written = True
+
+    sys.setprofile(before_call)
+    try:
+        sync_tree(volume, staged, in_place=in_place)
+    finally:
+        sys.setprofile(None)
+    return has_written
+
+
+@pytest.fixture
+def in_memory() -> Iterator[str]:
+    """A folder for hundreds of merges, each of which flushes its whole file system."""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
+        yield folder
+
+
+@pytest.mark.parametrize(
+    ("write", "first", "second", "in_place"),
+    [
+        (append, {"a": "1"}, {"a": "2"}, True),
+        (append, {"a": "1"}, {"a": "2"}, False),
+        (append, {"a": "1"}, {}, False),
+        (append, {}, {"a": "2"}, False),
+        (rename_over, {"a": "1"}, {"a": "2"}, False),
+        (rename_over, {"a": "1"}, {}, False),
+    ],
+)
+def test_write_at_any_moment_of_a_merge_outlasts_it_and_its_rollback(
+    in_memory: str, write: Callable[[Path], None], first: Files, second: Files, in_place: bool
+) -> None:
+    for moment in itertools.count():
+        deploy(volume := Path(tempfile.mkdtemp(dir=in_memory)), first | {"b": "1"})
+        if (has_written := sync_beside(write, moment, volume, second | {"b": "1"}, in_place)) is None:
+            break
+        sync_tree(volume, stage(volume, first | {"b": "1"}), in_place=in_place)
+        assert files_of(volume).get("a", "").endswith("x") == has_written, moment
+        assert files_of(volume).keys() <= {"a", "b"}
+    assert moment > 20
 
 
 def test_conflict_ends_when_the_file_is_made_equal(volume: Path) -> None:
