@@ -16,6 +16,7 @@ from node import commands as c
 from node.model import (
     STEADY_MS,
     Container,
+    LaunchConfig,
     LaunchVersion,
     Release,
     ReleasedService,
@@ -91,10 +92,17 @@ DataUsers = dict[str, dict[str, str]]
 """The `folder_keys` of volumes and folders → an image that writes there → the name of its service."""
 
 
+def _written_sources(launch: LaunchConfig) -> list[str]:
+    """Return the volumes and folders in which a container can keep data. A text file of the project counts as none."""
+    if may_lose_data(launch):
+        return []
+    text_files = launch.shared_volumes
+    return [name for name, writes in sources_of(launch).items() if writes and name not in text_files]
+
+
 def writes_data(view: StackView, service: Service) -> bool:
     """Return whether a service can write to something that outlives its containers, other than a socket."""
-    launches = (each for each in launches_in(service) if not may_lose_data(each))
-    sources = (name for each in launches for name, writes in sources_of(each).items() if writes)
+    sources = (name for each in launches_in(service) for name in _written_sources(each))
     left = (each.service_id for host in view.state.hosts.values() for each in host.anonymous_volumes)
     has_anonymous = service.id in left or any(map(anonymous_data, view.containers[service.id]))
     return has_anonymous or any(not name.endswith(".sock") for name in sources)
@@ -104,6 +112,8 @@ def may_convert_data(view: StackView, service: Service) -> bool:
     """Return whether a service may be importing or converting data: its image or a volume is new since it served."""
     good = (one for each in view.stack.good_releases[:1] for one in each.services if one.id == service.id)
     released = next(good, None)
+    if not writes_data(view, service):
+        return False
     return released is None or _has_used_data(view, service, released) or bool(_added_data(service, released))
 
 
@@ -183,11 +193,11 @@ def _is_needed_by_data(view: StackView, row: Service, restarted: Sequence[Servic
     if any(write_same_data(row, each) for each in restarted):
         return False
     stopped = (each for each in view.services.values() if each.name in kept and not STATE_TRAITS[each.state].runs)
-    return any(write_same_data(row, each) for each in stopped) or (_runs(view, row) and writes_data(view, row))
+    return any(write_same_data(row, each) for each in stopped) or _runs_on_data(view, row)
 
 
-def _runs(view: StackView, row: Service) -> bool:
-    return any(each.seen.status == "running" for each in view.present(row))
+def _runs_on_data(view: StackView, row: Service) -> bool:
+    return any(each.seen.status == "running" for each in view.present(row)) and writes_data(view, row)
 
 
 def is_completed_job(view: StackView, row: Service) -> bool:
@@ -229,10 +239,8 @@ def _has_used_data(view: StackView, row: Service, released: ReleasedService) -> 
 
 def _writes_of(version: Service | LaunchVersion) -> Iterator[DataUse]:
     for launch in launches_of(version.launch, version.sidekicks):
-        if (build := version.builds.get(launch.image)) and not may_lose_data(launch):
-            yield from (
-                DataUse(name, build.digest or build.id) for name, writes in sources_of(launch).items() if writes
-            )
+        if build := version.builds.get(launch.image):
+            yield from (DataUse(name, build.digest or build.id) for name in _written_sources(launch))
 
 
 def _writes_since(view: StackView, target: Release) -> dict[DataUse, str]:
@@ -292,7 +300,7 @@ def _restore_version(view: StackView, row: Service, released: ReleasedService) -
     """Return the commands that give a service the launch configs of `released`, or why that is impossible."""
     upgrade, version = row.upgrade, version_numbered(row, released.version)
     is_kept = row.state in OPEN_UPGRADE_STATES and upgrade and upgrade.previous_stamp == released.version_stamp
-    if (lost := _added_data(row, released)) and (_runs(view, row) or not is_kept):
+    if (lost := _added_data(row, released)) and (_runs_on_data(view, row) or not is_kept):
         return f"would start without its data in {lost}"
     if is_kept:
         return [c.RollBackUpgrade(id=row.id)]

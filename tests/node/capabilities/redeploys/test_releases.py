@@ -13,10 +13,11 @@ from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.monitoring.plan.problems.services import problems_of_releases, problems_of_services, take_census
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.redeploys.releases import DEADLINE_MS
-from node.model import Confinement, Container, Domain, RefusedError, Release
+from node.model import Confinement, Container, Domain, RefusedError, Release, SecretMount
 from node.runtime.slices import in_slices
 from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
+from tests.fakes.sealed import give_key
 from tests.fakes.states import launch, node_id
 from tests.node.api.client import Answer
 from tests.node.capabilities.redeploys.test_redeployer import BROKEN, SCOPE, Shop, build, opened
@@ -122,6 +123,29 @@ async def test_new_image_on_data_is_not_taken_back_unasked_but_new_settings_are(
         assert "without its data in rows" in str((await roll_back(shop, number=1, downgrade=True)).body)
         await roll_back(shop, downgrade=True)
         assert (shop.runs("db", 100), problems(shop)) == (True, [])
+
+
+async def with_text_file(shop: Shop) -> dict[str, Any]:
+    """Return the launch fields of `./a.conf:/a.conf`."""
+    give_key(shop.replica)
+    await shop.client.make(f"{SCOPE}/secrets", {"name": "conf", "value": "MQ=="})
+    shop.faults["db"] = {"secrets_version": 1}
+    mount = SecretMount("conf", "/a.conf", kind="project-file", shared=True)
+    return {"data_volumes": ("conf:/a.conf",), "secrets": (mount,)}
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize("number", [101, BROKEN])
+async def test_text_file_of_the_project_keeps_no_bad_image(
+    autojump_clock: MockClock, is_new: bool, number: int
+) -> None:
+    async with opened() as shop:
+        fields = await with_text_file(shop)
+        shop.faults["sick"] = {"secrets_version": 1, "health": "unhealthy"}
+        await deploy(shop, upgrade(shop, "db", 100, **({} if is_new else fields)))
+        release = await deploy(shop, upgrade(shop, "db", number, user="sick", health_cmd=("CMD", "x"), **fields))
+        assert release.message.endswith("rolled back to release 2")
+        assert shop.runs("db", 100)
 
 
 async def test_retired_service_returns_after_a_failure_and_is_removed_after_a_success(
