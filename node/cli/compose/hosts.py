@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from node.cli.compose.packing import Packer, kind_of
 from node.cli.compose.report import Report
@@ -27,7 +27,7 @@ from node.compose.beside import (
     plan_relative_mounts,
 )
 from node.compose.pinning import find_host_dependencies, host_of, pick_common_host, pin_project, why_one_host
-from node.compose.project import Project
+from node.compose.project import Project, named_volumes
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.model.file_trees import MAGIC, NOT_UPDATED
 from node.state.resources.volumes import is_folder, is_system_path, local_data, may_lose_data
@@ -85,11 +85,12 @@ def adapt_to_cluster(
     if not project.relative_mounts:
         return project
     named = {host_of(each.config) for each in project.services.values() if each.config.launch.image}
+    volumes = [row for row in session.list("volume", removed_null="") if row["name"]]
     around = MountContext(
         kind_of=kind_of,
         pack=Packer(session, report, project.name, uploads).pack,
         running=stack.configs(),
-        on_hosts={row["name"] for row in session.list("volume", removed_null="") if row["name"]},
+        on_hosts={row["name"] for row in volumes},
         is_here=where.here and named == {host},
     )
     try:
@@ -101,6 +102,7 @@ def adapt_to_cluster(
     except RefusedError as error:
         raise CliError("the files beside the compose file cannot travel", clean(error.refused.message)) from None
     for each in found:
+        _check_no_data_left(each, around, stack, volumes)
         report.info(clean(_describe(each)))
         for warning in _warnings(each, around, is_in_place=bool(host) and host == _own_host(session)):
             report.warn(clean(warning))
@@ -191,8 +193,9 @@ def _describe(each: RelativeMount) -> str:
         return f"{each.shown} travels as a read-only copy{hint}"
     if is_folder(each.source):
         return f"{each.shown} is mounted in place: {each.source} of its host"
-    hint = "; if nothing writes to it, add `:ro`" if each.value and each.value != MAGIC else ""
-    return f"{each.shown} is the volume {each.source}, so its containers stay on one host and stop for upgrades{hint}"
+    hint = "; with `:ro` its services could run on any host and upgrade without a gap"
+    has_content = each.value and each.value != MAGIC
+    return f"{each.shown} is the volume {each.source}{hint if has_content and not each.declared_as else ''}"
 
 
 def _warnings(each: RelativeMount, around: MountContext, *, is_in_place: bool) -> Iterator[str]:
@@ -202,9 +205,38 @@ def _warnings(each: RelativeMount, around: MountContext, *, is_in_place: bool) -
             yield f"{each.shown} stays what its host has, and nothing travels: {bring}"
     elif not each.source and each.kind == "missing":
         yield f"{each.shown} is missing here, so it is an empty folder"
-    elif each.source and each.source not in around.on_hosts:
-        for left in sorted(name for name in around.on_hosts if may_be_checkout_of(name, each))[:3]:
-            yield f"{each.shown} starts without the data that a host has in {left}: to use that, mount it by this path"
+    for left in _hidden_folders(each, around)[:3]:
+        yield f"{each.shown} starts without the data that a host has in {left}: to use that, mount it by this path"
+
+
+def _hidden_folders(each: RelativeMount, around: MountContext) -> list[str]:
+    """Return the folders of hosts that may have the data of a path which is about to get a new volume."""
+    if not each.source or is_folder(each.source) or each.source in {*around.on_hosts, *named_volumes(around.running)}:
+        return []
+    return sorted(name for name in around.on_hosts if may_be_checkout_of(name, each))
+
+
+def _check_no_data_left(
+    each: RelativeMount, around: MountContext, stack: RemoteStack, volumes: Sequence[dict[str, Any]]
+) -> None:
+    """Raise CliError if a path would start empty although the stack may have left its data in another checkout.
+
+    Hosts do not remember whose folder it was. It counts if its checkout is named like the stack, or if nothing uses it
+    and the stack is not new.
+    """
+    hidden = _hidden_folders(each, around)
+    for row in (row for row in volumes if row["name"] in hidden):
+        left = row["name"]
+        is_named_alike = left.endswith(f"/{stack.name}{each.shown.removeprefix('.')}")
+        if is_named_alike or (stack.row and not row["usedBy"]):
+            host = _hosts(stack.session).get(row["hostId"], row["hostId"])
+            raise CliError(
+                clean(f"{each.shown} would start without the data that host {host} has in {left}"),
+                try_=clean(
+                    f"to use it, write {left} in place of {each.shown} for one `up`;"
+                    f" to do without, `node volume rm {host}:{left}`, which deletes no files"
+                ),
+            )
 
 
 def check_files_arrived(project: Project, stack: RemoteStack, names: Sequence[str]) -> None:

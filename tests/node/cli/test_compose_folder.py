@@ -73,7 +73,7 @@ def hosts(served: Served) -> set[str]:
 @pytest.mark.parametrize(
     ("mount", "files", "expected", "said"),
     [
-        ("./a:/etc/nginx/nginx.conf", {"a": "1"}, "volume project-file", "if nothing writes to it, add `:ro`"),
+        ("./a:/etc/nginx/nginx.conf", {"a": "1"}, "volume project-file", "run on any host and upgrade without a gap"),
         ("./a:/state", {"a": ""}, "volume project-file", "./a is the volume shop_a."),
         ("./a:/etc/dovecot", {"a/b": "1"}, "volume project-folder", "./a is the volume"),
         ("./a:/var/lib/postgresql/data", {}, "volume project-folder", "./a is the volume"),
@@ -176,8 +176,24 @@ def test_folder_that_a_removed_service_has_left_is_not_hidden_by_a_volume(compos
     lines(compose("up -d --here"))
     lines(compose("rm -f"))
     assert "./a is mounted in place" in compose("up --plan").err
+    left = os.path.abspath("a")
     enter_other_checkout()
-    assert "./a starts without the data that a host has" in compose("up --plan").err
+    refused = compose("up -d")
+    assert (refused.code, f"write {left} in place of ./a" in refused.err) == (1, True)
+    assert "./a starts without the data that a host has" in "".join(lines(compose("-p other up -d")))
+    for source in (left, "./a"):
+        project(f"{source}:/etc/a")
+        lines(compose("up -d"))
+        assert (launch(served).data_volumes, "h1" in hosts(served)) == ((f"{left}:/etc/a",), True)
+
+
+def test_left_folder_of_a_checkout_with_another_name_can_be_given_up(compose: Compose, typed: Typed) -> None:
+    project("/srv/build-7/a:/etc/a")
+    lines(compose("up -d"))
+    lines(compose("down"))
+    project("./a:/etc/a")
+    lines(typed(*compose("up -d").err.split("`node ")[-1].partition("`")[0].split(), "--yes"))
+    lines(compose("up -d"))
 
 
 def test_data_travels_once_and_becomes_a_copy_only_if_it_is_given_up(compose: Compose, served: Served) -> None:
