@@ -35,7 +35,7 @@ from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, n
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, find_address_holder, remove_network
 from node.engine.processes import find_containers
-from node.engine.project_mounts import PayloadMissingError, ProjectMounts
+from node.engine.project_mounts import Inspected, PayloadMissingError, ProjectMounts
 from node.engine.pulled import PulledImages
 from node.engine.raw import connect_port, connect_raw, get_raw
 from node.engine.secret_folder import SecretFolder
@@ -294,21 +294,22 @@ class DockerEngine:
 
         return await self._call(create)
 
-    async def _deliver_files(self, external_id: str, restored: Collection[str] = ()) -> None:
+    async def _deliver_files(self, container: Inspected, restored: Collection[str] = ()) -> None:
         """Update a container's project files. An image that Docker has lost is restored once from its backup."""
         try:
-            await self._call(lambda client: self._project_mounts.deliver(client, external_id), limiter=self._deliveries)
+            await self._call(lambda client: self._project_mounts.deliver(client, container), limiter=self._deliveries)
         except PayloadMissingError as error:
             known = {each.reference: each for each in (await self.local_images.find()).images}
             if error.image in restored or error.image not in known:
                 raise
             await self.local_images.keep(known[error.image])
-            await self._deliver_files(external_id, (*restored, error.image))
+            await self._deliver_files(container, (*restored, error.image))
 
     async def start(self, external_id: str) -> None:
         """Start a container; starting a running one is no error."""
         if self._project_mounts.folders.path.exists():
-            await self._deliver_files(external_id)
+            for each in await self._call(lambda client: self._project_mounts.find_recipients(client, external_id)):
+                await self._deliver_files(each)
         await self._check_not_stopping()
         try:
             await self._call(lambda client: client.start(external_id))

@@ -35,6 +35,9 @@ from protocol.seal import content_cipher
 
 _FILE, _LINK, _STAGING, _PLAN = "file", "corral-file", "corral-staging", "plan"
 
+Inspected = Mapping[str, Any]
+"""Docker's description of a container."""
+
 
 class Delivery(msgspec.Struct, frozen=True):
     """One mount of a container, and where its content goes."""
@@ -55,6 +58,7 @@ class ProjectMounts:
         """A folder on disk for each container, with its deliveries and its read-only copies."""
         self._secrets, self._host_root = secrets, host_root
         self._locks = defaultdict[str, threading.Lock](threading.Lock)
+        """By volume, and for read-only copies by secret."""
 
     def prepare(self, client: docker.APIClient, launch: LaunchConfig) -> LaunchConfig:
         """Note the deliveries of a new container, and return its launch config with the mounts that they need."""
@@ -82,25 +86,31 @@ class ProjectMounts:
             write_private(own / _PLAN, msgspec.json.encode(plan))
         return msgspec.structs.replace(launch, data_volumes=tuple(binds))
 
-    def deliver(self, client: docker.APIClient, external_id: str) -> None:
-        """Update the files of a container that is about to start, and note conflicts. Raises EngineError."""
-        container = client.inspect_container(external_id)
-        for lender in container["HostConfig"].get("VolumesFrom") or ():
+    def find_recipients(self, client: docker.APIClient, external_id: str) -> list[Inspected]:
+        """Return the containers that need a delivery before this one starts: the lenders of its volumes, and itself."""
+        container, lenders = client.inspect_container(external_id), []
+        for name in container["HostConfig"].get("VolumesFrom") or ():
             with suppress(docker.errors.NotFound):
-                self._deliver_to(client, client.inspect_container(lender), is_lender=True)
-        self._deliver_to(client, container)
+                lenders.append(client.inspect_container(name))
+        # A lender that has not run since a reboot has no secrets.
+        lenders = [each for each in lenders if self._secrets.folder_of(_uuid_of(each)).exists()]
+        return [each for each in (*lenders, container) if not each["State"]["Running"] and self._plan(_uuid_of(each))]
 
-    def _deliver_to(self, client: docker.APIClient, container: Mapping[str, Any], *, is_lender: bool = False) -> None:
-        """Deliver to one container. A lender that has not run since a reboot has no secrets, and is skipped."""
-        uuid = (container["Config"].get("Labels") or {}).get(UUID_LABEL, "")
+    def _plan(self, uuid: str) -> list[Delivery]:
+        try:
+            return msgspec.json.decode((self.folders.folder_of(uuid) / _PLAN).read_bytes(), type=list[Delivery])
+        except FileNotFoundError:
+            return []
+
+    def deliver(self, client: docker.APIClient, container: Inspected) -> None:
+        """Update the files of a container that is about to start, and note conflicts. Raises EngineError."""
+        uuid = _uuid_of(container)
         own, secrets, warnings = self.folders.folder_of(uuid), self._secrets.folder_of(uuid), []
-        if container["State"]["Running"] or not (own / _PLAN).exists() or (is_lender and not secrets.exists()):
-            return
         unowned = []
-        for each in msgspec.json.decode((own / _PLAN).read_bytes(), type=list[Delivery]):
+        for each in self._plan(uuid):
             root, target = on_host(_root_of(client, own, each), self._host_root), each.mount.target
             try:
-                with self._locks[each.volume], _staging_beside(root) as staging:
+                with self._locks[each.volume or each.mount.name], _staging_beside(root) as staging:
                     if conflict := _update(client, each.mount, secrets / str(each.number), root, staging):
                         what = "it" if each.mount.kind == "project-file" else ascii(conflict[-80:])
                         warnings.append(f"{NOT_UPDATED}{target}: a container has written {what}")
@@ -123,6 +133,10 @@ class PayloadMissingError(EngineError):
     def __init__(self, image: str) -> None:
         super().__init__("failed", f"its host has lost {image}: run `node compose up --force-recreate`")
         self.image = image
+
+
+def _uuid_of(container: Inspected) -> str:
+    return str((container["Config"].get("Labels") or {}).get(UUID_LABEL, ""))
 
 
 def _root_of(client: docker.APIClient, own: Path, delivery: Delivery) -> Path:
@@ -173,13 +187,16 @@ def _link_file(root: Path, staging: Path) -> None:
     (staging / _LINK).replace(root.with_name(_LINK))
 
 
-def _decrypt(client: docker.APIClient, image: str, key: bytes, staging: Path) -> Path:
+def _decrypt(client: Any, image: str, key: bytes, staging: Path) -> Path:
     """Write the content of an image to a file in `staging`, through a container that is never started."""
     # The name follows from the place, so the next try removes what a crash has left.
     name = f"corral-files-{hashlib.sha256(bytes(staging)).hexdigest()[:16]}"
     with suppress(docker.errors.NotFound):
         client.remove_container(name, v=True)
     try:
+        config = client.inspect_image(image).get("Config") or {}
+        if config.get("Volumes") or config.get("Labels"):  # The container would get them, without any check.
+            raise ValueError(f"{image} has volumes or labels, unlike an image with a project's files")
         client.create_container(image, entrypoint=["none"], name=name, network_disabled=True)
     except docker.errors.NotFound:
         raise PayloadMissingError(image) from None
@@ -208,7 +225,7 @@ def _open_in(client: Any, container: str, path: str) -> Iterator[IO[bytes]]:
             yield file
 
 
-def _user_of(client: docker.APIClient, container: Mapping[str, Any]) -> tuple[int, int]:
+def _user_of(client: docker.APIClient, container: Inspected) -> tuple[int, int]:
     """Return the uid and gid of a container's user; those of root if the name is unknown."""
     user, _, group = (container["Config"].get("User") or "0").partition(":")
     if user.isdecimal():

@@ -16,6 +16,7 @@ import shutil
 import stat
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path, PurePosixPath
 from typing import IO, Annotated, NamedTuple
 
@@ -34,7 +35,7 @@ class FileVersion(NamedTuple):
 
     fingerprint: str = _ABSENT
     mode: int = 0
-    size_bytes: int = 0
+    size_bytes: Annotated[int, msgspec.Meta(ge=0)] = 0
 
     @property
     def is_regular(self) -> bool:
@@ -122,7 +123,11 @@ def read_record(root: Path) -> SyncRecord:
     """Return the record of a volume. Without a valid one, all its files count as data."""
     unusable = FileNotFoundError, NotADirectoryError, ValueError, RecursionError
     with suppress(*unusable), open_regular(root, RECORD_NAME) as file:
-        return msgspec.msgpack.decode(file.read(4 * MAX_HEADER_BYTES), type=SyncRecord)
+        record = msgspec.msgpack.decode(file.read(4 * MAX_HEADER_BYTES), type=SyncRecord)
+        # The sizes bound what is hashed, and a sparse file of a container can be far larger than the disk.
+        versions = chain(record.files.values(), *record.pending.values())
+        if sum(each.size_bytes for each in versions) <= shutil.disk_usage(root).total:
+            return record
     return SyncRecord()
 
 

@@ -20,8 +20,10 @@ MAX_HEADER_BYTES = 16 << 20
 NOT_UPDATED = "the project's changes are not applied to "
 """The start of a container's message if a change would overwrite data; the mount's target and a colon follow."""
 
-TreePath = Annotated[str, msgspec.Meta(max_length=4096, pattern=r"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z))+\Z")]
-"""A relative path without empty parts, `.` and `..`."""
+TreePath = Annotated[
+    str, msgspec.Meta(max_length=4096, pattern=r"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){1,64}\Z")
+]
+"""A relative path of at most 64 parts, none of which is empty, `.` or `..`. A host opens all parts at once."""
 
 
 class TreeEntry(msgspec.Struct, frozen=True, array_like=True):

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
+from node.engine.project_mounts import _decrypt
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
@@ -70,6 +71,21 @@ async def test_container_of_another_cluster_or_of_nobody_is_not_listed(engine: D
         for each in (theirs, nobody, ours):
             await engine.remove(each)
         close(other)
+
+
+@pytest.mark.parametrize(
+    ("setting", "why"),
+    [("ENV a=b", "does not match its secret"), ("VOLUME /a", "volumes or labels"), ("LABEL a=b", "volumes or labels")],
+)
+async def test_foreign_image_yields_no_project_files(
+    engine: DockerEngine, lab: Lab, tmp_path: Path, setting: str, why: str
+) -> None:
+    lab.exec("h1", ["sh", "-ec", f"cd /run; echo a > payload; tar c payload | docker import -c '{setting}' - foreign"])
+    try:
+        with pytest.raises(ValueError, match=why):
+            _decrypt(engine._client, "foreign", bytes(32), tmp_path)
+    finally:
+        docker(lab, "rmi", "foreign")
 
 
 async def test_exit_is_seen_with_its_code(engine: DockerEngine) -> None:

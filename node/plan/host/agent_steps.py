@@ -245,8 +245,10 @@ def counts_toward_limit(action: AnyAction) -> bool:
     """Whether an action counts toward the limits on parallel steps.
 
     Stops and restarts with a timeout above STOP_TIMEOUT are exempt, since they could block others for up to a day.
-    Kills (timeout 0) are exempt so that they run at once.
+    Kills (timeout 0) are exempt so that they run at once. So are starts with a project's files, which have any size.
     """
+    if isinstance(action, Launch) and action.secrets and any(one.mount.is_from_project for one in action.secrets.files):
+        return False
     return not isinstance(action, Stop | Restart) or 0 < action.timeout <= STOP_TIMEOUT
 
 

@@ -181,6 +181,12 @@ def test_link_of_a_container_is_not_followed(volume: Path, tmp_path: Path, name:
     assert files_of(host) == {"b": "1"}
 
 
+@pytest.mark.parametrize("sizes", [[1 << 60], [1 << 60, -1 << 60]])
+def test_forged_record_cannot_have_a_huge_sparse_file_hashed(volume: Path, sizes: list[int]) -> None:
+    (volume / RECORD_NAME).write_bytes(msgspec.msgpack.encode({"pending": {"a": [["", 0, each] for each in sizes]}}))
+    assert not read_record(volume).pending
+
+
 def test_forged_record_deletes_nothing_outside(volume: Path, tmp_path: Path) -> None:
     put(tmp_path, {"host": "1"})
     (volume / RECORD_NAME).write_bytes(msgspec.msgpack.encode({"pending": {"../host": [["any", 0, 0]]}}))
@@ -197,6 +203,7 @@ def test_forged_record_deletes_nothing_outside(volume: Path, tmp_path: Path) -> 
         b'["a","link",0,1]\n/["a","file",0]\n',
         b'["a","file",2541]\n',
         pytest.param(b'["a","file",0]' + b" " * MAX_HEADER_BYTES, id="long"),
+        pytest.param(b"".join(b'["a%s","folder",0]\n' % (b"/a" * depth) for depth in range(65)), id="deep"),
     ],
 )
 def test_archive_that_is_no_plain_tree_is_refused(volume: Path, entries: bytes) -> None:

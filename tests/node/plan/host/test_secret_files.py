@@ -11,7 +11,7 @@ from node.engine.secret_folder import SecretFolder
 from node.host.agent import execute_action
 from node.model import SealedSecret, State
 from node.plan.host.agent import plan_host
-from node.plan.host.agent_steps import AgentMemory, Start
+from node.plan.host.agent_steps import AgentMemory, Start, counts_toward_limit
 from node.ports import EngineError, SecretFiles
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
@@ -64,6 +64,15 @@ async def test_restart_policy_holds_after_a_reboot(policy: str | None, code: int
     rebooted = replace((await engine.list_containers())[0], status="exited", exit_code=code, secrets_version=0)
     plan = plan_host(state, 1, (rebooted,), AgentMemory(), 1, state_is_current=True)
     assert [type(action) for action in plan.actions] == [Start] * starts
+
+
+@pytest.mark.parametrize(("kind", "counts"), [("file", True), ("project-folder", False)])
+def test_start_with_project_files_holds_up_no_other_step(kind: str, counts: bool) -> None:
+    launch = replace(LAUNCH, requested_host_id=1, secrets=(replace(LAUNCH.secrets[0], kind=kind),))
+    world = ServiceWorld(done(with_secret(), CreateContainer(uuid="one", environment_id=5, name="one", launch=launch)))
+    world.step()
+    [action] = plan_host(world.state, 1, (), AgentMemory(), 1, state_is_current=True).actions
+    assert counts_toward_limit(action) == counts
 
 
 def test_secrets_are_written_only_to_a_tmpfs() -> None:
