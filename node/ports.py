@@ -192,7 +192,7 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     has_unwritten_volumes: bool = False
     """Whether the container has further anonymous volumes, which hold no data.  Known once it has started."""
     warning: str = ""
-    """Which changes of the project's files were not applied at the container's last start."""
+    """Which mounts lack the container's version of the project's files, and why."""
     host_volume: str = ""
     """The name of a mounted volume that has options or a driver other than `local`, and so could expose the host.
 

@@ -296,14 +296,20 @@ class DockerEngine:
 
     async def _deliver_files(self, container: Inspected, restored: Collection[str] = ()) -> None:
         """Update a container's project files. An image that Docker has lost is restored once from its backup."""
+        affected: list[str] = []
         try:
-            await self._call(lambda client: self._project_mounts.deliver(client, container), limiter=self._deliveries)
+            await self._call(
+                lambda client: self._project_mounts.deliver(client, container, affected), limiter=self._deliveries
+            )
         except PayloadMissingError as error:
             known = {each.reference: each for each in (await self.local_images.find()).images}
             if error.image in restored or error.image not in known:
                 raise
             await self.local_images.keep(known[error.image])
             await self._deliver_files(container, (*restored, error.image))
+        finally:
+            for each in affected:
+                self._invalidate(each)
 
     async def start(self, external_id: str) -> None:
         """Start a container; starting a running one is no error."""

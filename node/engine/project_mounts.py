@@ -21,12 +21,12 @@ import docker
 import docker.errors
 import msgspec
 
-from node.engine.secret_folder import WARNING_FILE, SecretFolder
+from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, read_record, sync_tree
 from node.installation.container import on_host
 from node.model import LaunchConfig, SecretMount
-from node.model.file_trees import NOT_UPDATED, PAYLOAD_NAME, TreeEntry
+from node.model.file_trees import NOT_UPDATED, OTHER_VERSION, PAYLOAD_NAME, TreeEntry
 from node.plan.host.spec import UUID_LABEL
 from node.ports import EngineError
 from node.state.resources.volumes import mounts_with_targets
@@ -102,18 +102,24 @@ class ProjectMounts:
         except FileNotFoundError:
             return []
 
-    def deliver(self, client: docker.APIClient, container: Inspected) -> None:
-        """Update the files of a container that is about to start, and note conflicts. Raises EngineError."""
+    def deliver(self, client: docker.APIClient, container: Inspected, affected: list[str]) -> None:
+        """Update the files of a container that is about to start, and note conflicts. Raises EngineError.
+
+        The ids of running containers whose files change too are added to `affected`, also before an error.
+        """
         uuid = _uuid_of(container)
-        own, secrets, warnings = self.folders.folder_of(uuid), self._secrets.folder_of(uuid), []
+        own, secrets = self.folders.folder_of(uuid), self._secrets.folder_of(uuid)
         unowned = []
         for each in self._plan(uuid):
             root, target = on_host(_root_of(client, own, each), self._host_root), each.mount.target
             try:
                 with self._locks[each.volume or each.mount.name], _staging_beside(root) as staging:
-                    if conflict := _update(client, each.mount, secrets / str(each.number), root, staging):
-                        what = "it" if each.mount.kind == "project-file" else ascii(conflict[-80:])
-                        warnings.append(f"{NOT_UPDATED}{target}: a container has written {what}")
+                    before = read_record(root).version
+                    conflict = _update(client, each.mount, secrets / str(each.number), root, staging)
+                    self._secrets.set_warning(uuid, each.number, conflict and _describe_conflict(each.mount, conflict))
+                    if each.volume and read_record(root).version != before:
+                        version = "" if conflict else self._version_for(uuid, each)
+                        affected += self._warn_others(client, each.volume, version)
                     if each.mount.kind == "project-file":
                         _link_file(root, staging)
             except (OSError, ValueError) as error:
@@ -124,7 +130,20 @@ class ProjectMounts:
         if unowned and (owner := _user_of(client, container))[0]:
             for root in unowned:
                 give_to(root, *owner)
-        (secrets / WARNING_FILE).write_text("; ".join(warnings), "utf-8")
+
+    def _version_for(self, uuid: str, delivery: Delivery) -> str:
+        return _version_of(delivery.mount, (self._secrets.folder_of(uuid) / str(delivery.number)).read_bytes())
+
+    def _warn_others(self, client: docker.APIClient, volume: str, version: str) -> Iterator[str]:
+        """Note for each running container with a volume whether its new `version` is theirs, and yield their ids."""
+        for other in client.containers(filters={"volume": volume, "label": UUID_LABEL}):
+            uuid = other["Labels"][UUID_LABEL]
+            for each in (each for each in self._plan(uuid) if each.volume == volume):
+                with suppress(FileNotFoundError):  # The container has stopped meanwhile.
+                    own = self._version_for(uuid, each)
+                    warning = f"{OTHER_VERSION}{each.mount.target}: `node service restart` brings back its own"
+                    self._secrets.set_warning(uuid, each.number, warning if own and own != version else "")
+            yield other["Id"]
 
 
 class PayloadMissingError(EngineError):
@@ -160,12 +179,17 @@ def _staging_beside(root: Path) -> Iterator[Path]:
         shutil.rmtree(staging, ignore_errors=True)
 
 
+def _version_of(mount: SecretMount, value: bytes) -> str:
+    """Return what identifies the content of a mount; "" for a folder that the project lacks."""
+    return f"{hashlib.sha256(value).hexdigest()} {mount.mode}" if value or mount.kind == "project-file" else ""
+
+
 def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Path, staging: Path) -> str:
     """Bring the content of a mount to `root`; return the conflict as `sync_tree` does."""
     value, record, is_file = secret.read_bytes(), read_record(root), mount.kind == "project-file"
-    staged = StagedTree(staging, f"{hashlib.sha256(value).hexdigest()} {mount.mode}")
-    is_missing = not value and not is_file
-    if record.version == staged.version or (is_missing and not record.pending):
+    staged = StagedTree(staging, _version_of(mount, value))
+    is_missing = not staged.version
+    if not record.pending and (is_missing or record.version == staged.version):
         return ""
     if is_missing:
         raise ValueError("an update was interrupted: deploy from a checkout that has this folder")
@@ -178,6 +202,11 @@ def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Pa
         else:
             staged.unpack(content)
     return sync_tree(root, staged, in_place=is_file)
+
+
+def _describe_conflict(mount: SecretMount, path: str) -> str:
+    what = "it" if mount.kind == "project-file" else ascii(path[-80:])
+    return f"{NOT_UPDATED}{mount.target}: a container has written {what}"
 
 
 def _link_file(root: Path, staging: Path) -> None:

@@ -21,7 +21,7 @@ from node.ports import EngineError, SecretFiles
 
 IN_MEMORY = ("tmpfs", "ramfs")
 VERSION_FILE = "version"
-WARNING_FILE = "warning"
+WARNING_SUFFIX = ".warning"
 FOLDER_SUFFIX = ".d"
 """The name suffix of a secret that is unpacked as a folder."""
 
@@ -77,10 +77,15 @@ class SecretFolder(msgspec.Struct, frozen=True):
         except (FileNotFoundError, ValueError):
             return 0
 
+    def set_warning(self, uuid: str, number: int, text: str) -> None:
+        """Note what is wrong with a container's mount of project files until its next start; "" if nothing is."""
+        (self.folder_of(uuid) / f"{number}{WARNING_SUFFIX}").write_text(text, "utf-8")
+
     def warning_of(self, uuid: str) -> str:
-        """Return the warning that node.engine.project_mounts has left for a container, or ""."""
+        """Return the warnings of a container's mounts in one line, or ""."""
         try:
-            return (self.folder_of(uuid) / WARNING_FILE).read_text("utf-8")
+            files = sorted(self.folder_of(uuid).glob(f"*{WARNING_SUFFIX}"))
+            return "; ".join(filter(None, (each.read_text("utf-8") for each in files)))
         except FileNotFoundError:
             return ""
 

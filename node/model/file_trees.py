@@ -19,6 +19,8 @@ MAX_HEADER_BYTES = 16 << 20
 """Maximum size of all JSON lines of an archive."""
 NOT_UPDATED = "the project's changes are not applied to "
 """The start of a container's message if a change would overwrite data; the mount's target and a colon follow."""
+OTHER_VERSION = "another container has put its version of the project's files at "
+"""The start of a running container's message if its volume was updated for another container; the target follows."""
 
 TreePath = Annotated[
     str, msgspec.Meta(max_length=4096, pattern=r"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){1,64}\Z")

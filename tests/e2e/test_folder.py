@@ -94,3 +94,40 @@ def test_inherited_file_is_restored_from_a_backup(cluster: Cluster, run: Shell) 
     cluster.node("h1", "volume", "restore", volume, "--yes")
     assert run(f"{UP}; {WEB} cat /app.db").split() == ["1", "2"]
     cluster.node("h1", "volume", "rm", run("node volume ls | grep -o 'shop_app.db[^ ]*before[^ ]*'"), "--yes")
+
+
+@pytest.mark.parametrize("mount", ["./conf/a:/conf/a", "./conf:/conf"])
+def test_typo_goes_back_by_itself_for_all_that_share_the_path(run: Shell, mount: str) -> None:
+    reader = IDLE | {"volumes": [mount]}
+    describe(run, web=reader | {"command": ["sh", "-c", "grep good /conf/a && exec pause"]}, other=reader)
+    run(f"mkdir conf; echo good > conf/a; {UP}")
+    assert "rolled back to release 1\n" in run("echo typo > conf/a; ! node compose up -d 2>&1")
+    assert run(f"{WEB} cat /conf/a; node compose exec -T other cat /conf/a").split() == ["good", "good"]
+
+
+def test_rollback_names_the_container_that_a_failed_job_has_left_with_new_files(run: Shell) -> None:
+    reader = IDLE | {"volumes": ["./conf:/conf"]}
+    job = reader | {"command": ["grep", "good", "/conf/a"], "restart": "no"}
+    describe(run, job=job, web=reader | {"depends_on": {"job": {"condition": "service_completed_successfully"}}})
+    run(f"mkdir conf; echo good > conf/a; {UP}")
+    said = run("echo typo > conf/a; ! node compose up -d 2>&1")
+    assert run(f"{WEB} cat /conf/a") == "typo"
+    assert "not back: web: another container has put its version of the project's files at /conf" in said
+    assert run(f"node service restart shop/web >&2; {WEB} cat /conf/a") == "good"
+    assert "another container" not in run("echo good > conf/a; node compose up -d 2>&1")
+
+
+def test_files_outlast_a_prune_and_a_restore(cluster: Cluster, run: Shell) -> None:
+    describe(run, web=IDLE | {"volumes": ["./app.conf:/app.conf", "./conf:/conf", "./large:/large:ro"]})
+    run(f"mkdir conf; seq 200000 | tee large > conf/large; echo 1 | tee app.conf conf/a; {UP}")
+    show = f"{WEB} sh -ec 'cmp /large /conf/large; cat /app.conf /conf/a /conf/b'"
+    run(f"{WEB} sh -c 'echo x > /conf/b'")
+    cluster.node("h1", "volume", "backup", "shop")
+    run(f"echo 2 | tee app.conf conf/a; {UP}; {WEB} sh -c 'echo y > /conf/b'")
+    prune = "docker system prune -f --volumes; docker images -q '*/shop/files' | xargs docker rmi -f"
+    cluster.lab.exec(cluster.host_of(cluster.find("shop_web_1")), ["sh", "-ec", prune])
+    assert run(f"node service restart shop/web >&2; {show}").split() == [*"22y"]
+    cluster.node("h1", "volume", "restore", volume_of(run, "conf"), "--yes")
+    assert run(f"{UP}; {show}").split() == [*"22x"]
+    assert run(f"{UP} --force-recreate; {show}").split() == [*"22x"]
+    cluster.node("h1", "volume", "rm", *run("node volume ls | grep -o 'shop_[^ ]*before[^ ]*'").split(), "--yes")

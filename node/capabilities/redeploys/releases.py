@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.redeploys.rollbacks import StackView, is_completed_job, may_convert_data, plan_rollback
 from node.model import STEADY_MS, Container, Release, Service
+from node.model.file_trees import NOT_UPDATED, OTHER_VERSION
 from node.state.builds import is_current_version
 from node.state.jobs import has_ended, is_job
 from node.state.launch_history import version_numbered
@@ -60,7 +61,7 @@ def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | N
     waiting = [row for row in watched if not _serves(view, row, now) or _is_withdrawn(row, release)]
     if not waiting:
         removals = (c.RemoveService(id=each) for each in release.retired if each in view.services)
-        warning = _describe_old_files(view, watched)
+        warning = "; ".join(filter(None, (_describe_other_files(view), _describe_old_files(view, watched))))
         return ReleaseStep(replace(step, state="succeeded", message=warning, changes=(*confirmations, *removals)))
     if (ready := sum(is_container_ready(each) for row in watched for each in view.present(row))) > release.ready:
         return ReleaseStep(replace(step, ready=ready))
@@ -82,6 +83,13 @@ def _has_new_image(view: StackView, row: Service) -> bool:
     good = (one.version for each in view.stack.good_releases for one in each.services if one.id == row.id)
     before = version_numbered(row, next(good, -1)) or next(reversed(row.launch_history), None)
     return before is not None and before.builds != row.builds
+
+
+def _describe_other_files(view: StackView) -> str:
+    """Name the services whose volumes lack their version of the project's files; unchanged ones may share a volume."""
+    reports = ((each.name, row.seen.message or "") for each in view.services.values() for row in view.present(each))
+    parts = {(name, part) for name, message in reports for part in message.split("; ")}
+    return "; ".join(f"{name}: {part}" for name, part in sorted(parts) if part.startswith((NOT_UPDATED, OTHER_VERSION)))
 
 
 def _find_intervention(view: StackView, release: Release) -> str | None:
@@ -210,6 +218,8 @@ def _end_rollback(
     hopeful = [row for row in waiting if not row.is_stuck and not any(map(_has_failed, view.present(row)))]
     if hopeful and now - release.progressed_at < DEADLINE_MS:
         return None
+    if files := _describe_other_files(view):
+        step = replace(step, message=f"{step.message}; not back: {files}")
     names = ", ".join(row.name for row in waiting)
     return ReleaseStep(replace(step, message=step.message + (names and f"; not serving: {names}")))
 

@@ -16,7 +16,7 @@ OWN_FILES = {
     "pulled.py": 1,
     "rsync.py": 1,
     "secret_folder.py": 4,
-    "project_mounts.py": 5,
+    "project_mounts.py": 6,
     "tree_sync.py": 4,
     "build_context.py": 2,
     "buildkit.py": 2,

@@ -14,6 +14,7 @@ from node.capabilities.monitoring.plan.problems.services import problems_of_rele
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.redeploys.releases import DEADLINE_MS
 from node.model import Confinement, Container, Domain, RefusedError, Release, SecretMount
+from node.model.file_trees import NOT_UPDATED, OTHER_VERSION
 from node.runtime.slices import in_slices
 from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
@@ -146,6 +147,18 @@ async def test_text_file_of_the_project_keeps_no_bad_image(
         release = await deploy(shop, upgrade(shop, "db", number, user="sick", health_cmd=("CMD", "x"), **fields))
         assert release.message.endswith("rolled back to release 2")
         assert shop.runs("db", 100)
+
+
+@pytest.mark.parametrize("warning", [NOT_UPDATED, OTHER_VERSION])
+async def test_webhook_and_rollbacks_name_a_service_that_has_other_files(
+    autojump_clock: MockClock, warning: str
+) -> None:
+    async with opened() as shop:
+        shop.faults["db"], shop.tags["app"], expected = {"message": f"other; {warning}/a"}, 2, f"db: {warning}/a"
+        assert expected in str((await shop.call()).body)
+        await roll_back(shop)
+        assert expected in problems(shop)[0]
+        assert (await deploy(shop, upgrade(shop, "app", BROKEN))).message.endswith(f"not back: {expected}")
 
 
 async def test_retired_service_returns_after_a_failure_and_is_removed_after_a_success(
