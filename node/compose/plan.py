@@ -16,8 +16,9 @@ import msgspec
 
 from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.project import HASH, ComposeService, Project
-from node.model import STEADY_MS, ServiceConfig
-from node.state.resources.volumes import why_old_stops_first
+from node.model import STEADY_MS, LaunchConfig, ServiceConfig
+from node.state.resources.slot_volumes import inherits_volume
+from node.state.resources.volumes import MOVE_LABEL, why_old_stops_first
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data
@@ -401,7 +402,15 @@ def _note_on_data(name: str, running: RunningService, wanted: ComposeService, op
         raise PlanError("data", name, lost)
     before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
     order = wanted.strategy.start_first and why_old_stops_first(before, after, running.anonymous_volumes)
-    return "; ".join(each for each in (lost and f"its data in {lost} is left behind", order) if each)
+    has_new_image = name in options.new_builds or [each.image for each in before] != [each.image for each in after]
+    stale = _note_on_old_files(after, running.anonymous_volumes) if has_new_image else ""
+    return "; ".join(each for each in (lost and f"its data in {lost} is left behind", order, stale) if each)
+
+
+def _note_on_old_files(launches: Sequence[LaunchConfig], anonymous: Collection[str]) -> str:
+    paths = ", ".join(path for path in anonymous if any(inherits_volume(each, path) for each in launches))
+    advice = f"if it holds code and no data, set the label {MOVE_LABEL}=always"
+    return paths and f"VOLUME {paths} counts as data, so it keeps its files and gets none of the new image: {advice}"
 
 
 def _changed(differences: Sequence[Difference], effect: str) -> str:

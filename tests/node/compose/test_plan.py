@@ -228,6 +228,23 @@ def test_plan_says_when_old_containers_stop_first_after_all(keys: str, anonymous
     assert (told in planned.note, bool(planned.note)) == (True, bool(told))
 
 
+@pytest.mark.parametrize(
+    ("keys", "pulled", "is_told"),
+    [
+        ("image: b", (), True),
+        ("image: a", ("web",), True),
+        ("image: a, user: x", (), False),
+        ("image: b, labels: {corral.move: always}", (), False),
+    ],
+)
+def test_plan_says_when_a_volume_hides_the_files_of_a_new_image(
+    keys: str, pulled: Sequence[str], is_told: bool
+) -> None:
+    stack = RunningStack({"web": running("web: {image: a}").services["web"]._replace(anonymous_volumes=("/app",))})
+    (planned,) = plan(f"web: {{{keys}}}", stack, replace(UPGRADE, new_builds=pulled))
+    assert ("VOLUME /app counts as data" in planned.note) == is_told
+
+
 def test_files_that_take_data_away_from_a_service_are_refused_unless_a_person_agrees() -> None:
     text = "db: {image: a, volumes: ['/home/ann/shop/pg:/pg']}"
     stack, elsewhere = running(text), text.replace("ann", "bob")
