@@ -92,10 +92,11 @@ def check_units(state: State) -> None:
         assert len({(row.host_id, row.number, row.create_index) for row in rows}) == 1, f"unit split: {unit}"
         names = sorted(each.name for each in state.services[rows[0].service_id or 0].sidekicks)
         parts = sorted(row.sidekick for row in rows)
-        if unit in uuids:
+        upgrade = state.services[rows[0].service_id or 0].upgrade
+        if unit in uuids or upgrade is None:
             assert parts == ["", *names], f"unit incomplete: {unit}"
         else:
-            assert parts == sorted({*parts} & {*names}), f"detached unit has other parts than sidekicks: {unit}"
+            assert parts == sorted(upgrade.only_sidekicks), f"detached unit has other parts than those upgraded: {unit}"
 
 
 def _check_hosts(state: State) -> None:
