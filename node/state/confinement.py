@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from node import model as m
 from node.model import Confinement, Container, Environment, RefusedError, Service, State
 from node.state.protection import Protection, host_privileges_of, is_harmless, launches_in
-from node.state.resources.volumes import is_folder
+from node.state.resources.volumes import is_folder, sources_of
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.tables.members import find_account
 from node.state.tables.secret_files import secrets_by_name
@@ -183,5 +183,12 @@ def _ways_out(state: State, selectors: set[str], row: Service) -> set[str]:
 
 
 def _data_of(row: Service) -> set[tuple[str, str]]:
-    volumes = {("dataVolumes", name) for each in launches_in(row) for name in each.named_volumes}
+    volumes = {("dataVolumes", name) for each in launches_in(row) for name in _volume_access(each)}
     return volumes | {("secrets", name) for each in launches_in(row) for name in each.secret_names}
+
+
+def _volume_access(launch: m.LaunchConfig) -> set[str]:
+    """Return `NAME` for each named volume, and also `NAME:rw` if the container or a project's files write to it."""
+    written = {name for name, writes in sources_of(launch).items() if writes}
+    written |= {launch.volume_at(each.target).partition(":")[0] for each in launch.secrets if each.is_from_project}
+    return {*launch.named_volumes, *(f"{name}:rw" for name in written.intersection(launch.named_volumes))}

@@ -145,6 +145,19 @@ async def test_key_for_a_stack_deploys_it_without_the_data_of_others(site: Site)
     assert (await site.ask("POST", "mine?upgrade", upgrade(own))).status == 202
 
 
+async def test_key_for_a_stack_cannot_write_to_a_volume_that_it_was_given_to_read(site: Site) -> None:
+    given = {"dataVolumes": ["reports:/reports:ro"]}
+    body = {"name": "reader", "environmentId": site.made["stack free"]["id"], "launchConfig": PLAIN | given}
+    path = f"{INSIDE}/services/{(await site.world.root.make(f'{INSIDE}/services', body))['id']}?upgrade"
+    await use_new_key(site, stackId=site.made["stack free"]["id"])
+    assert (await site.ask("POST", "secrets", {"name": "free_files", "value": "eA=="})).status < 300
+    merged = {"secrets": [{"name": "free_files", "target": "/reports", "kind": "project-folder"}]}
+    for more in ({"dataVolumes": ["reports:/reports"]}, merged):
+        answer = await site.ask("POST", path, upgrade(given | more))
+        assert (answer.status, "'reports:rw'" in str(answer.body.get("detail"))) == (403, True)
+    assert (await site.ask("POST", path, upgrade(given | {"user": "other"}))).status == 202
+
+
 async def test_no_requests_with_a_key_for_a_stack_change_anything_else(site: Site) -> None:
     def others(state: State) -> list[Any]:
         rows: list[Any] = [*state.services.values(), *state.containers.values()]
