@@ -14,7 +14,7 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path, PurePosixPath
@@ -22,8 +22,8 @@ from typing import IO, Annotated, NamedTuple
 
 import msgspec
 
-from node.model.file_trees import MAGIC, MAX_FILES, MAX_HEADER_BYTES, RECORD_NAME, TreeEntry, TreePath
-from node.runtime.untrusted_files import open_regular, pin_inode, take_lease
+from node.model.file_trees import MAGIC, MAX_FILES, MAX_HEADER_BYTES, MAX_LEVELS, RECORD_NAME, TreeEntry, TreePath
+from node.runtime.untrusted_files import open_regular, pin_inode, read_head, take_lease
 
 CHUNK_BYTES = 1 << 20
 _ABSENT, _FOLDER, _UNKNOWN, _ANY = "", "folder", "unknown", "any"
@@ -53,6 +53,8 @@ class SyncRecord(msgspec.Struct, frozen=True):
     files: Annotated[dict[TreePath, FileVersion], msgspec.Meta(max_length=MAX_FILES)] = {}
     pending: Annotated[dict[TreePath, _Candidates], msgspec.Meta(max_length=2 * MAX_FILES)] = {}
     """What unfinished updates may have put at each path. The next update finishes or undoes them."""
+    initial: Annotated[frozenset[TreePath], msgspec.Meta(max_length=MAX_FILES)] = frozenset()
+    """The files with which the volume was first filled. They may be data that was migrated with the project."""
 
 
 class StagedTree:
@@ -158,23 +160,25 @@ def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
     parents = {str(each) for path in changed & staged.files.keys() for each in PurePosixPath(path).parents[:-1]}
     wanted = {path: staged.files.get(path, FileVersion()) for path in sorted(changed | parents)}
     outdated, conflict = _compare(root, record, wanted)
-    if outdated and not record.pending and _has_content(record.files) != _has_content(staged.files):
-        conflict = _find_data(root, paths)  # The folder is empty in one version, so it is a place for data.
+    if outdated and not record.pending:
+        conflict = _find_endangered_data(root, record, staged, outdated)
     if conflict or not wanted:
         return conflict if _has_content(staged.files) else ""
     pending = {
         path: [*{*record.pending.get(path, ()), wanted[path]._replace(fingerprint=_ANY) if in_place else wanted[path]}]
         for path in changed
     }
-    _write_record(root, SyncRecord("", record.files, pending), staged.folder)
+    _write_record(root, SyncRecord("", record.files, pending, record.initial), staged.folder)
     if conflict := _apply(root, staged, outdated, in_place=in_place):
         pending.pop(conflict, None)  # This update has put nothing there, so its rollback has nothing to undo.
-        _write_record(root, SyncRecord("", record.files, pending), staged.folder)
+        _write_record(root, SyncRecord("", record.files, pending, record.initial), staged.folder)
         return conflict
     for path in changed & staged.files.keys():
         with suppress(FileNotFoundError, NotADirectoryError), pin_inode(root, path) as pinned:
             pinned.chmod(wanted[path].mode)
-    _write_record(root, SyncRecord(staged.version, staged.files), staged.folder)
+    files = frozenset(path for path, version in staged.files.items() if version.is_regular)
+    initial = files & record.initial if _has_content(record.files) else files
+    _write_record(root, SyncRecord(staged.version, staged.files, initial=initial), staged.folder)
     if not staged.files:
         (root / RECORD_NAME).unlink()  # Databases initialize only an empty folder.
     return ""
@@ -205,10 +209,37 @@ def _has_writer(root: Path, path: str) -> bool:
         return not take_lease(file)
 
 
-def _find_data(root: Path, own: set[str]) -> str:
-    """Return a file of the volume that is not among the project's `own` paths, or ""."""
-    paths = (os.path.relpath(f"{folder}/{name}", root) for folder, _, names in os.walk(root) for name in names)
-    return next((each for each in paths if each not in own and each != RECORD_NAME), "")
+def _find_endangered_data(root: Path, record: SyncRecord, staged: StagedTree, outdated: Collection[str]) -> str:
+    """Return a written file that the update of the `outdated` paths would not touch, but may belong with; else ""."""
+    is_empty_in_one = _has_content(record.files) != _has_content(staged.files)
+    if is_empty_in_one or any(path in record.initial and path not in staged.files for path in outdated):
+        # If containers write here, the project's files are probably data that only some checkouts have.
+        return next(_written_files(root, record, staged), "")
+    # Binary files in one folder depend on each other, as a database and its write-ahead log do.
+    places = {
+        os.path.dirname(path)
+        for path in outdated
+        if _is_binary(root, path) or _is_binary(staged.folder, staged.place_of(path).name)
+    }
+    neighbours = (path for path in _written_files(root, record, staged) if os.path.dirname(path) in places)
+    return next((path for path in neighbours if _is_binary(root, path)), "") if places else ""
+
+
+def _written_files(root: Path, record: SyncRecord, staged: StagedTree) -> Iterator[str]:
+    """Yield the files of the volume that are in neither version of the project, other than Python's caches."""
+    for folder, below, names in os.walk(root):
+        is_too_deep = len(Path(folder).relative_to(root).parts) >= MAX_LEVELS
+        below[:] = () if is_too_deep else (each for each in below if each != "__pycache__")
+        for path in (os.path.relpath(f"{folder}/{name}", root) for name in names if name != RECORD_NAME):
+            known = [files[path] for files in (record.files, staged.files) if path in files]
+            if not any(_fingerprint(root, path, each.size_bytes) == each.fingerprint for each in known):
+                yield path
+
+
+def _is_binary(folder: Path, path: str) -> bool:
+    with suppress(OSError):
+        return "\0" in read_head(folder, path)
+    return False
 
 
 def _apply(root: Path, staged: StagedTree, outdated: Mapping[str, FileVersion], *, in_place: bool) -> str:

@@ -15,6 +15,8 @@ PAYLOAD_NAME = "payload"
 """The only file of an image that carries content: a file or an archive, encrypted with its own SHA-256 digest."""
 MAX_FILES = 100_000
 """Maximum number of entries in an archive."""
+MAX_LEVELS = 64
+"""Maximum number of parts in a path."""
 MAX_HEADER_BYTES = 16 << 20
 """Maximum size of all JSON lines of an archive."""
 NOT_UPDATED = "the project's changes are not applied to "
@@ -23,9 +25,9 @@ OTHER_VERSION = "another container has put its version of the project's files at
 """The start of a running container's message if its volume was updated for another container; the target follows."""
 
 TreePath = Annotated[
-    str, msgspec.Meta(max_length=4096, pattern=r"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){1,64}\Z")
+    str, msgspec.Meta(max_length=4096, pattern=rf"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){{1,{MAX_LEVELS}}}\Z")
 ]
-"""A relative path of at most 64 parts, none of which is empty, `.` or `..`. A host opens all parts at once."""
+"""A relative path of at most MAX_LEVELS parts, none of them empty, `.` or `..`. A host opens all parts at once."""
 
 
 class TreeEntry(msgspec.Struct, frozen=True, array_like=True):

@@ -251,8 +251,8 @@ def check_files_arrived(project: Project, stack: RemoteStack, names: Sequence[st
         for container in (each for each in row.get("instances") or () if each["state"] not in REMOVED_STATES):
             if any(sign in (container.get("transitioningMessage") or "") for sign in signs):
                 advice = (
-                    "to keep the data, list the path under `x-corral: {data: […]}`; to replace it, make that file equal"
-                    " to yours with `node compose exec`, and run `up --force-recreate`"
+                    "to keep the data, list the path under `x-corral: {data: […]}`; otherwise make your changes"
+                    " there with `node cp` or `node compose exec`, and run `up --force-recreate`"
                 )
                 what = f"service {name} is deployed, but with its earlier files"
                 raise CliError(what, clean(container["transitioningMessage"]), advice)

@@ -3,10 +3,12 @@
 import io
 import itertools
 import os
+import shutil
+import sqlite3
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import msgspec
@@ -61,6 +63,7 @@ def test_entries_keep_their_kind_and_history_stays_behind(volume: Path, tmp_path
 def test_changes_and_their_rollback_leave_written_files_alone(volume: Path) -> None:
     first = {"a": "1", "gone/b": "1", "kind": "1", "own": "1"}
     second = {"a": "2", "new": "2", "kind/c": "2", "own": "1"}
+    deploy(volume, {"a": "0"})
     deploy(volume, first)
     put(volume, written := {"own": "written", "gone/data": "written"})
     for version in (second, first):
@@ -73,6 +76,7 @@ def test_changes_and_their_rollback_leave_written_files_alone(volume: Path) -> N
         ({"a": "1", "db": "1"}, {"a": "2", "db": "2"}, "db"),
         ({"a": "1", "db": "1"}, {"a": "2"}, "db"),
         ({"a": "1"}, {"a": "2", "db": "2"}, "db"),
+        ({".htaccess": "1", "2019/upload": "1"}, {".htaccess": "1"}, "db"),
         ({}, {"stale": "1"}, "db"),
         ({"a": "1"}, {}, ""),
     ],
@@ -209,3 +213,31 @@ def test_forged_record_deletes_nothing_outside(volume: Path, tmp_path: Path) -> 
 def test_archive_that_is_no_plain_tree_is_refused(volume: Path, entries: bytes) -> None:
     with pytest.raises(ValueError, match=r"Expected|misplaced"):
         StagedTree(volume, "").unpack(io.BytesIO(MAGIC + entries))
+
+
+@pytest.mark.parametrize(("runs_here", "runs_there"), [(True, False), (False, True)])
+def test_database_is_not_mixed_with_the_log_of_another(
+    volume: Path, tmp_path: Path, runs_here: bool, runs_there: bool
+) -> None:
+    (first := tmp_path / "first").mkdir()
+    with closing(sqlite3.connect(first / "app.db")) as empty:
+        empty.executescript("PRAGMA journal_mode=WAL; CREATE TABLE rows (origin)")
+    deploy(volume, first)
+    laptop = shutil.copytree(first, tmp_path / "laptop")
+    with closing(sqlite3.connect(laptop / "app.db")) as here, closing(sqlite3.connect(volume / "app.db")) as there:
+        for database, origin, runs in ((here, "laptop", runs_here), (there, "production", runs_there)):
+            database.executescript(f"INSERT INTO rows VALUES ('{origin}')")
+            if not runs:
+                database.close()
+        killed = shutil.copytree(volume, tmp_path / "killed")
+        assert deploy(killed, laptop).startswith("app.db")
+    with closing(sqlite3.connect(killed / "app.db")) as database:
+        assert database.execute("SELECT * FROM rows").fetchall() == [("production",)]
+
+
+def test_code_follows_the_project_beside_a_database_and_caches(volume: Path) -> None:
+    deploy(volume, {"app.py": "1", "old.py": "1"})
+    put(volume, {"__pycache__/old.pyc": "\0"})
+    assert not deploy(volume, {"app.py": "2"})
+    put(volume, {"app.db": "\0"})
+    assert not deploy(volume, {"app.py": "3", "static/logo.png": "\0"})
