@@ -102,6 +102,20 @@ def test_project_is_not_stopped_until_the_stack_would_get_its_data(cluster: Clus
     cluster.node("h1", "stack", "rm", "my-shop", "--yes")
 
 
+def test_folder_of_a_running_project_is_neither_copied_nor_left_behind(cluster: Cluster, docker_compose: Path) -> None:
+    file, folder = COMPOSE_FILE.replace("[data:", "[./pgdata:"), "/run/blog"
+    for host in ("h1", "h2"):
+        cluster.lab.exec(host, ["sh", "-c", f"mkdir -p {folder}; cat >{folder}/compose.yaml"], input=file)
+    shell(cluster, "h2", f"cd {folder}; {docker_compose} up -d --wait")
+    shell(cluster, "h2", "docker exec blog-db-1 psql -c 'CREATE TABLE rows ()'")
+    for host in ("h1", "h2"):
+        refused = shell(cluster, host, f"cd {folder}; node compose up -d", check=False)
+        assert (refused.returncode, "--here" in refused.stderr) == (1, True), refused.stderr
+    shell(cluster, "h2", f"cd {folder}; node compose up -d --adopt --here")
+    cluster.inside("h2", "blog_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "blog", "--yes")
+
+
 def test_drain_keeps_a_container_that_writes_its_first_data_when_it_stops(cluster: Cluster) -> None:
     snapshot = "/var/lib/postgresql/data/snapshot"  # In the image's VOLUME.
     scripts = {"saves": f"trap 'echo saved >{snapshot}; exit' INT TERM", "plain": "trap exit INT TERM"}

@@ -8,7 +8,7 @@ import base64
 import json
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
@@ -57,20 +57,11 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or, unless
     `abandons_data`, if a service would start without data that its container has.
     """
-    project, session = deployment.project, deployment.stack.session
+    project = deployment.project
     if outdated := [each.name for each in plan if each.warning]:
         try_ = "add --upgrade, or remove the services first with `node compose rm`"
         raise CliError(f"the stack has {', '.join(outdated)} with other settings than the files", try_=try_)
-    configs = {each.name: each.wanted.config for each in plan if each.wanted}
-    found = [
-        ComposeContainer(host, row, config)
-        for host in session.list("host", removed_null="")
-        if host.get("agentState") not in UNREACHABLE_STATES
-        if any(host_of(each) in ("", host["name"].lower()) for each in configs.values())
-        for row in json.loads(_ask_docker(session, host, "GET", _LIST))
-        if _comparable(row["Labels"].get(f"{LABEL_PREFIX}project", "")) == _comparable(project.name)
-        if (config := configs.get(project.names.get(row["Labels"].get(f"{LABEL_PREFIX}service"), "")))
-    ]
+    found = list(_find_containers(deployment, plan))
     if not found:
         try_ = "name the project with -p; after `docker compose down`, `up` finds the volumes without --adopt"
         raise CliError(f"no host has containers of the Docker Compose project {project.name}", try_=try_)
@@ -82,6 +73,48 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
             what = f"service {each.successor.name} would start without the data of {each.title} in {path}"
             raise CliError(clean(what), try_=clean(f"{advice}; --abandon-data goes on without it"))
     return found
+
+
+def check_no_folder_in_use(deployment: Deployment, plan: Sequence[PlanEntry]) -> None:
+    """Raise CliError if a new service would get a volume for a relative path that Docker Compose has on some host.
+
+    The volume would be empty, or a copy of files that are still written. Hosts that cannot be asked are passed over.
+    """
+    new = [each for each in plan if "create" in each.steps and each.wanted and _project_volumes(each.wanted.config)]
+    for each in _find_containers(deployment, new, CliError):
+        for mount in each.row.get("Mounts") or ():
+            if mount["RW"] and mount["Type"] == "bind" and mount["Destination"] in _project_volumes(each.successor):
+                raise CliError(
+                    clean(f"Docker Compose has data of this project in {mount['Source']}, for {each.title}"),
+                    try_="to take it over, run this with --adopt --here in that project; --abandon-data goes on anyway",
+                )
+
+
+def _project_volumes(config: ServiceConfig) -> dict[str, str]:
+    """Return the volumes that stand for a service's relative paths, by their paths in the containers."""
+    return {
+        each.target: volume.partition(":")[0]
+        for launch in launches_of(config.launch, config.sidekicks)
+        for each in launch.secrets
+        if each.is_from_project and (volume := launch.volume_at(each.target))
+    }
+
+
+def _find_containers(
+    deployment: Deployment, plan: Sequence[PlanEntry], *ignored: type[Exception]
+) -> Iterator[ComposeContainer]:
+    """Yield Docker Compose's containers for the services in `plan`. A host with an `ignored` error has none."""
+    project, session = deployment.project, deployment.stack.session
+    configs = {each.name: each.wanted.config for each in plan if each.wanted}
+    for host in session.list("host", removed_null="") if configs else ():
+        rows, is_allowed = [], any(host_of(each) in ("", host["name"].lower()) for each in configs.values())
+        if is_allowed and host.get("agentState") not in UNREACHABLE_STATES:
+            with suppress(*ignored):
+                rows = json.loads(_ask_docker(session, host, "GET", _LIST))
+        for row in rows:
+            config = configs.get(project.names.get(row["Labels"].get(f"{LABEL_PREFIX}service"), ""))
+            if config and _comparable(row["Labels"].get(f"{LABEL_PREFIX}project", "")) == _comparable(project.name):
+                yield ComposeContainer(host, row, config)
 
 
 def _comparable(project_name: str) -> str:
@@ -103,7 +136,9 @@ def _data_left_behind(container: ComposeContainer) -> Iterator[tuple[str, str]]:
         elif mount["Type"] == "bind" and any(path == target for _, target in ours):
             is_same_folder = (mount["Source"], path) in ours and host_of(config) == host.lower()
             if not is_same_folder:
-                yield path, f"run this with --here in the project's folder on {host}"
+                volume = _project_volumes(config).get(path)
+                first = f" (if the stack has the volume {volume}, `node compose down` and remove that first)"
+                yield path, f"run this with --here in the project's folder on {host}{first if volume else ''}"
 
 
 def take_over(deployment: Deployment, containers: Sequence[ComposeContainer]) -> None:
