@@ -8,7 +8,7 @@ Exclusion Problem", part II): a container starts only if the state shows `awaits
 """
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from posixpath import normpath
 from typing import NamedTuple
 
@@ -48,8 +48,10 @@ _DEFAULT_FOLDERS = {
 }
 _OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
-_FOLDER_OPTION = re.compile(r" (?:-D ?|--(?:datadir|dir|dbpath)[ =])(/\S*)")
-_SHELL = re.compile(r"\b(?:ba|da|a)?sh -[a-z]*c ")
+_FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
+_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]+ )*-[a-z]*c ")
+_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec) ")
+_CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
 _NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
 """Mount points that are never a server's data directory."""
 
@@ -134,19 +136,20 @@ class Twins:
     def _data_directory(self, row: Container, kind: str) -> dict[object, str]:
         """Return location → name of its volume or folder for a server's data directory; empty if it is not mounted."""
         launch = row.launch
-        option = _FOLDER_OPTION.search(" ".join(("", *(launch.command or ()))))
+        command = " ".join(("", *(launch.entry_point or ()), *(launch.command or ())))[:MAX_COMMAND_CHARS]
+        option = _FOLDER_OPTION.search(command)
         folder = option[1] if option else launch.environment.get("PGDATA") or _DEFAULT_FOLDERS[kind]
         mounts = {normpath(target): name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
         target = max((each for each in mounts if is_within(folder, [each])), key=len, default="")
         rest = normpath(folder).removeprefix(target) if target else ""
-        if (name := mounts.get(target or _likely_data_mount(mounts))) is None:
+        if (name := mounts.get(target or _likely_data_mount(mounts, command))) is None:
             return {}
         return {self._location(row, name + rest) if is_folder(name) else (self._location(row, name), rest): name}
 
     def _database_of(self, row: Container) -> str | None:
         """Return the kind of database server that a container runs; None for its clients and for other programs."""
         given = (*(row.launch.entry_point or ()), *(row.launch.command or ()))
-        if "--sentinel" in given:
+        if any("--sentinel" in each for each in given):
             return None
         there = self._known.get(row.uuid)
         command = there.command if there and there.command else " ".join(given)
@@ -197,14 +200,15 @@ def _programs(command: str) -> Iterator[str]:
     """Yield the program of a command line, or those of its `sh -c` script, without entrypoint scripts and folders."""
     script = _SHELL.split(command[:MAX_COMMAND_CHARS], maxsplit=1)[-1]
     for line in re.split(r"[;&\n]", script):
-        words = (word for word in line.split() if word != "exec" and "entry" not in word and "=" not in word)
+        words = (word for word in _PREFIX.sub("", line).split() if "entry" not in word and "=" not in word)
         yield next(words, "").rpartition("/")[2]
 
 
-def _likely_data_mount(targets: Iterable[str]) -> str:
-    """Return where a server keeps its data if a config file or its image decides that; empty if that is unclear."""
-    possible = [each for each in targets if not is_within(each, _NO_DATA)]
-    return next(filter(_OTHER_FOLDERS.fullmatch, possible), possible[0] if len(possible) == 1 else "")
+def _likely_data_mount(targets: Collection[str], command: str) -> str:
+    """Return where a server keeps its data if its image or a config file decides that; empty if that is unclear."""
+    config = _CONFIG_FILE.search(command)
+    possible = [each for each in targets if config and not (is_within(each, _NO_DATA) or is_within(config[1], [each]))]
+    return next(filter(_OTHER_FOLDERS.fullmatch, targets), possible[0] if len(possible) == 1 else "")
 
 
 def _has_yielded(row: Container) -> bool:
