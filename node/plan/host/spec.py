@@ -13,7 +13,6 @@ from node.model import Container, LaunchConfig, State
 from node.plan.host.isolation import has_only_internal_networks
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
-from node.state.resources.volumes import sources_of
 from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns
 from node.state.rules.privileges import requests_api_key
 from node.state.rules.published import effective_binding
@@ -85,7 +84,7 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     if container.service_id is not None:
         # The agent restarts containers of services itself, with a back-off that users can see.
         changed["restart_policy"] = None
-    elif launch.restart_policy == "always" and any(sources_of(launch).values()):
+    elif launch.restart_policy == "always":
         # After a reboot, `always` would revive a stopped writer: beside its successor, or on a fenced host.
         changed["restart_policy"] = "unless-stopped"
     if has_only_internal_networks(state, container):

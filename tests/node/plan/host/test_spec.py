@@ -56,7 +56,7 @@ def test_restart_policy_is_dockers_for_standalone_containers_only() -> None:
     config = launch(restart_policy="always")
     state = planned(done(shop(hosts=1, scale=1, launch=config), standalone(launch=config)))
     by_name = {row.name: render_spec(row, state).launch.restart_policy for row in state.containers.values()}
-    assert by_name == {"shop_web_1": None, "tool": "always"}
+    assert by_name == {"shop_web_1": None, "tool": "unless-stopped"}, "a reboot must not revive a stopped writer"
 
 
 def test_container_without_a_name_is_called_by_its_uuid() -> None:
@@ -96,11 +96,6 @@ def test_port_53_is_opened_on_the_hosts_own_address(addresses: tuple[str, ...], 
     host = replace(state.hosts[1], facts=replace(state.hosts[1].facts, addresses=addresses))
     spec = render_spec(state.containers[1], replace(state, hosts={1: host}))
     assert [port.bind for port in spec.ports] == [bind, bind, ""]
-
-
-def test_docker_does_not_revive_a_stopped_writer() -> None:
-    state = planned(done(grown(1), standalone(launch=launch(restart_policy="always", data_volumes=("db:/data",)))))
-    assert render_spec(state.containers[1], state).launch.restart_policy == "unless-stopped"
 
 
 @pytest.mark.parametrize(("internal", "dropped"), [((), ()), ((True, False), ()), ((True, True), ("NET_RAW",))])
