@@ -65,6 +65,7 @@ from node.state.tables import (
     volume_backups as volume_backups,
     volume_moves as volume_moves,
 )
+from node.state.tables.stacks import check_hides_no_domain
 from node.state.traffic.selected_links import sync_selected_links
 from node.state.traffic.vips import settle_vips
 from node.state.txn import MAX_WRITES, TOO_MUCH, Savepoint, Txn
@@ -219,6 +220,7 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
             protection.check(txn.view(), txn.changed_since(before))
         if command.confinement is not None:
             check_confined(txn.view(), protection, command.confinement, txn.changed_since(before))
+        check_hides_no_domain(txn, txn.changed_since(before))
         for row in newly_confined(txn.changed_since(before), txn.feature_level):
             txn.put(row)
     domains.settle_domains(txn, command, txn.changed_since(before))

@@ -35,7 +35,6 @@ from node.state.resources.volumes import shared_folders
 from node.state.rules.backups import backup_labels, check_backup_settings
 from node.state.rules.configs import (
     MAX_LABEL,
-    RESERVED_STACK_NAMES,
     check_image_name,
     check_launch,
     check_metadata,
@@ -93,21 +92,6 @@ def _check_unique_name(txn: Txn, stack_id: int, name: str, what: str = "service"
         other = txn.table(Service)[holder]
         still = ", which is being removed: wait for that" if other.state == "removing" else ""
         raise RefusedError("NotUnique", f"the stack has a service {other.name} already{still}", "name")
-
-
-def check_hides_no_domain(txn: Txn, row: Service, before: Service | None = None) -> None:
-    """Raise RefusedError if a service gains a DNS name in a stack, from release 0.4, that is called like `com`."""
-    stack = txn.table(Stack)[row.stack_id].name.lower()
-    if txn.feature_level < 5 or stack not in RESERVED_STACK_NAMES:
-        return
-    if new := _dns_names(row) - (_dns_names(before) if before else set()):
-        message = f"this would hide the domain {min(new)[:MAX_LABEL]}.{stack} in DNS: use a stack with another name"
-        raise RefusedError("InvalidOption", message, "name")
-
-
-def _dns_names(row: Service) -> set[str]:
-    aliases = (alias for launch in launches_of(row.launch, row.sidekicks) for alias in launch.net_alias)
-    return {name.lower() for name in (row.name, *aliases)}
 
 
 def check_requested_host(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
@@ -187,7 +171,6 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         state="activating" if command.start_on_create else "inactive",
         never_ran=True,
     )
-    check_hides_no_domain(txn, row)
     txn.put(row)
     _check_balancing(txn, row)
     check_dependencies(txn, row)
@@ -282,7 +265,6 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
     changed = msgspec.structs.replace(row, **updates)
     _check_targets(changed)
     check_networks(changed.networks)
-    check_hides_no_domain(txn, changed, row)
     if not runs_containers(row):
         changed = msgspec.structs.replace(changed, scale=0)
         if command.selector_container is not None or command.selector_link is not None:

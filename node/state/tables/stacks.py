@@ -3,7 +3,7 @@
 Names are unique in an environment, ignoring case. Removing a stack removes its services.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 import msgspec
@@ -29,6 +29,7 @@ from node.state.tables.service_links import set_service_links
 from node.state.tables.services import create_service, update_service
 from node.state.tables.stack_secrets import add_secrets, drop_unused_stack_secrets
 from node.state.txn import Txn
+from node.state.units import launches_of
 
 
 def live_stack(txn: Txn, stack_id: int) -> Stack:
@@ -49,6 +50,25 @@ def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 
         other = txn.table(Stack)[holder]
         still = ", which is being removed: wait for that" if other.state == "removing" else ""
         raise RefusedError("NotUnique", f"the environment has a stack {other.name} already{still}", "name")
+
+
+def check_hides_no_domain(txn: Txn, written: Iterable[tuple[object, object]]) -> None:
+    """Raise RefusedError if a service gains a DNS name in a stack, from release 0.4, that is called like `com`.
+
+    `written` has (old, new) rows. The rule is for requesters who cannot become root: others must be able to redeploy.
+    """
+    for old, new in written if txn.feature_level >= 5 else ():
+        stack = txn.table(Stack)[new.stack_id].name.lower() if isinstance(new, Service) else ""
+        if stack in RESERVED_STACK_NAMES and (added := _dns_names(new) - _dns_names(old)):
+            message = f"this would hide the domain {min(added)[:MAX_LABEL]}.{stack} in DNS: ask an administrator"
+            raise RefusedError("Forbidden", message, "name")
+
+
+def _dns_names(row: object) -> set[str]:
+    if not isinstance(row, Service):
+        return set()
+    aliases = (alias for launch in launches_of(row.launch, row.sidekicks) for alias in launch.net_alias)
+    return {name.lower() for name in (row.name, *aliases)}
 
 
 @handles(CreateStack)

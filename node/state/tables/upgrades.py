@@ -69,7 +69,6 @@ from node.state.tables.health import container_health, is_container_ready
 from node.state.tables.service_links import copy_links_to_successor
 from node.state.tables.services import (
     changeable_service,
-    check_hides_no_domain,
     check_launches,
     choose_public_ports,
     refuse_without_containers,
@@ -125,7 +124,6 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     if KINDS[row.kind].has_containers:
         check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
         check_unit(row.name, command.launch, sidekicks)
-        check_hides_no_domain(txn, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks), row)
         check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
     _check_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))

@@ -32,15 +32,16 @@ def test_stack_from_level_4_can_still_be_changed() -> None:
     done(state, UpdateStack(id=1, name="com", description="old"))
 
 
-def test_stack_from_level_4_keeps_its_dns_names_and_gets_no_others() -> None:
+def test_stack_from_level_4_gets_no_new_dns_names_from_restricted_members() -> None:
     web = CreateService(uuid="web", stack_id=1, name="web", launch=launch(net_alias=("www",)))
     state = replace(done(done(found(feature_level=4), create("com")), web), feature_level=5)
-    done(state, UpgradeService(id=1, launch=replace(web.launch, user="nobody")))
+    done(state, UpgradeService(id=1, launch=replace(web.launch, user="nobody"), is_restricted=True))
     for command in (
         replace(web, uuid="other", name="example"),
         UpdateService(id=1, name="Example"),
         UpgradeService(id=1, launch=launch(net_alias=("example",))),
     ):
-        result = apply(state, command, at=state.last_at).result
+        done(state, command)
+        result = apply(state, replace(command, is_restricted=True), at=state.last_at).result
         assert isinstance(result, Refused)
         assert "example.com" in result.message
