@@ -86,7 +86,7 @@ _RELAY = """\
 backend to_relay_{port}
     mode http
     option http-server-close
-    server relay abns@corral-relay-{port} send-proxy-v2 no-ssl no-check
+    server relay abns@corral-relay-{port} send-proxy-v2 no-ssl no-check maxconn 0
 frontend relay_{port}
     mode http
     option http-server-close
