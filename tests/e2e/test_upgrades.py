@@ -141,3 +141,29 @@ def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_for
         assert running(cluster) == before
     finally:
         cluster.node("h1", "stack", "rm", "shop", "--yes")
+
+
+@pytest.mark.tier(4)
+def test_primary_runs_on_while_only_its_sidekick_is_upgraded(shop: Cluster) -> None:
+    old, new = {"imageUuid": "docker:nginx:1.8-alpine"}, {"imageUuid": "docker:nginx:1.9-alpine"}
+    side = {"name": "side", "imageUuid": "docker:redis:alpine", "dataVolumesFromLaunchConfigs": ["pair"]}
+    stack = next(row for row in shop.rows("h1", "environments") if row["name"] == "shop" and not row["removed"])
+    body = {"name": "pair", "environmentId": stack["id"], "launchConfig": old, "secondaryLaunchConfigs": [side]}
+    services = "/v1/projects/1a5/services"
+    path = f"{services}/{shop.api('h1', 'POST', services, body).body['id']}"
+
+    def act(action: str, state: str, body: object = None) -> dict[str, str]:
+        """Return the start time of each running container afterwards, by its image."""
+        assert shop.api("h1", "POST", f"{path}/?action={action}", body).status == 202
+        eventually(lambda: shop.api("h1", "GET", path).body["state"] == state, f"the service is {state}")
+        script = "docker ps -qf label=io.rancher.stack.name=shop | xargs -r docker inspect -f"
+        shape = '{{.Config.Image}} {{.State.StartedAt}} {{index .Config.Labels "io.rancher.container.name"}}'
+        text = "".join(shop.lab.exec(host, ["sh", "-c", f"{script} '{shape}'"]).stdout for host in ("h1", "h2"))
+        return {image: started for image, started, name in map(str.split, text.splitlines()) if "pair" in name}
+
+    started = act("activate", "active")["nginx:1.8-alpine"]
+    strategy = {"inServiceStrategy": {"intervalMillis": 100, "secondaryLaunchConfigs": [side | new]}}
+    for action, image in (("rollback", "redis:alpine"), ("finishupgrade", "nginx:1.9-alpine")):
+        assert {*act("upgrade", "upgraded", strategy)} == {"nginx:1.8-alpine", "nginx:1.9-alpine"}
+        after = act(action, "active")
+        assert (after.pop("nginx:1.8-alpine"), [*after]) == (started, [image])
