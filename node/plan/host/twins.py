@@ -49,7 +49,7 @@ _DEFAULT_FOLDERS = {
 _OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
-_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]+ )*-[a-z]*c ")
+_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
 _PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec) ")
 _CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
 _NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
