@@ -205,7 +205,7 @@ def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Pa
 
 
 def _describe_conflict(mount: SecretMount, path: str) -> str:
-    what = "it" if mount.kind == "project-file" else ascii(path[-80:])
+    what = "it, or has it open" if mount.kind == "project-file" else ascii(path[-80:])
     return f"{NOT_UPDATED}{mount.target}: a container has written {what}"
 
 

@@ -302,13 +302,11 @@ def _replace(place: Path, expected: FileVersion, staged: Path) -> bool:
 
 
 def _overwrite(place: Path, expected: FileVersion, staged: Path) -> bool:
-    """Give a file the staged content. Return False, and leave it, if it is no longer as `expected`."""
-    if _has_writer(place.parent, place.name):
-        return False
+    """Give a file the staged content. Return False, and leave it, if it is open or no longer as `expected`."""
+    # A reader prevents the lease too.  But an interpreter keeps its script open while it runs, and that is no data.
+    is_script = read_head(place.parent, place.name).startswith("#!") and not _has_writer(place.parent, place.name)
     with staged.open("rb") as source, open_regular(place.parent, place.name, "r+b") as file:
-        # A mere reader prevents this lease, but must not prevent the update: a shell keeps its script open.
-        take_lease(file)
-        if _digest(file, expected.size_bytes) != expected.fingerprint:
+        if not (take_lease(file) or is_script) or _digest(file, expected.size_bytes) != expected.fingerprint:
             return False
         file.seek(0)
         shutil.copyfileobj(source, file)

@@ -87,8 +87,18 @@ def test_nothing_is_mixed_into_data(volume: Path, first: Files, second: Files, c
     assert (deploy(volume, second), files_of(volume)) == (conflict, first | {"db": "x"})
 
 
-@pytest.mark.parametrize("in_place", [False, True])
-@pytest.mark.parametrize(("mode", "conflict", "content"), [("a", "a", "1"), ("r", "", "2")])
+@pytest.mark.parametrize(("first", "conflict", "content"), [("1", "a", "1"), ("#!/bin/sh", "", "2")])
+def test_only_a_script_is_rewritten_under_a_reader(volume: Path, first: str, conflict: str, content: str) -> None:
+    deploy(volume, {"a": first})
+    with (volume / "a").open():
+        assert sync_tree(volume, stage(volume, {"a": "2"}), in_place=True) == conflict
+    assert files_of(volume) == {"a": content}
+    assert (sync_tree(volume, stage(volume, {"a": "2"}), in_place=True), files_of(volume)) == ("", {"a": "2"})
+
+
+@pytest.mark.parametrize(
+    ("in_place", "mode", "conflict", "content"), [(False, "a", "a", "1"), (True, "a", "a", "1"), (False, "r", "", "2")]
+)
 def test_open_file_is_a_conflict_only_if_it_can_be_written(
     volume: Path, in_place: bool, mode: str, conflict: str, content: str
 ) -> None:
