@@ -52,7 +52,7 @@ from node.state.rules.configs import (
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
 from node.state.rules.secret_references import UnsupportedReferenceError, check_references
-from node.state.rules.single_writer import shared_volume_warning
+from node.state.rules.single_writer import contested_volume, shared_volume_warning
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
@@ -99,8 +99,12 @@ class UnitResolver:
         for unit in self._units:
             self._share_own_volumes(unit)
 
-    def services(self, networks: Mapping[str, ServiceNetwork]) -> dict[str, ComposeService]:
-        """Build and validate one service for each unit, and return them by name.  `networks` are the declared ones."""
+    def services(self, networks: Mapping[str, ServiceNetwork], relative: Collection[str]) -> dict[str, ComposeService]:
+        """Build and validate one service for each unit, and return them by name.
+
+        `networks` are the declared ones. `relative` has the project's own paths, whose writers are judged only once
+        their content is known.
+        """
         for unit in self._units:
             unit[0].service["networks"] = networks_of(unit, networks) if KINDS[unit[0].kind].has_containers else ()
         # Both change other entries, so they come before any launch config is made.
@@ -115,6 +119,9 @@ class UnitResolver:
             where = cycle[0].raw.get("links", cycle[0].value)
             where.warn(f"links form a cycle, so these services start in any order: {_arrows(cycle)}")
         found = {unit[0]: self._service(unit, links[unit[0]], needs[unit[0]]) for unit in self._units}
+        for entry, each in found.items():
+            if (name := contested_volume(each.config, stack=self._stack)) and name not in relative:
+                entry.value.warn(f"{entry.name}: {shared_volume_warning(each.config, self._stack)}")
         _warn_of_traefik({entry: each.config for entry, each in found.items()})
         _check_shared_ports({entry: each.config for entry, each in found.items() if each.config.scale})
         return {entry.name: each for entry, each in found.items()}
@@ -134,7 +141,7 @@ class UnitResolver:
             primary.service["backup"], primary.labels = primary.backup, without_backup_labels(primary.labels)
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
         is_legacy = primary.value.source.is_legacy
-        service = build_leniently(unit, lambda: _service(self._stack, unit, {"has_vip": not is_legacy, **fields}))
+        service = build_leniently(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
         service = replace(service, keeps_domains=not declares_domains(primary.raw), links=tuple(links), routes=routes)
         service = replace(service, sets_order="start_first" in primary.strategy)
         return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
@@ -310,7 +317,7 @@ def _selects_only(entry: ServiceEntry) -> bool:
     return has_no_image(LaunchConfig(image_uuid=entry.launch["image_uuid"]))
 
 
-def _service(stack: str, unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeService:
+def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeService:
     primary, *others = unit
     strategy = UpgradeStrategy(**primary.strategy)
     with _locate_refusal(primary):
@@ -325,8 +332,6 @@ def _service(stack: str, unit: Sequence[ServiceEntry], fields: dict[str, Any]) -
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
-    if warning := shared_volume_warning(config, stack):
-        primary.value.warn(f"{primary.name}: {warning}")
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.launch}
     return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.sets_restart)
 

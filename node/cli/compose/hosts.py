@@ -32,6 +32,7 @@ from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.model.file_trees import MAGIC, NOT_UPDATED
 from node.state.resources.volumes import is_folder, is_system_path, local_data, may_lose_data
 from node.state.rules.affinity import ON_LABEL
+from node.state.rules.single_writer import contested_volume, shared_volume_warning
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
@@ -94,8 +95,8 @@ def adapt_to_cluster(
         is_here=where.here and named == {host},
     )
     try:
-        project, found = plan_relative_mounts(project, around)
-        for launch in _launches([each.config for each in project.services.values()]):
+        planned, found = plan_relative_mounts(project, around)
+        for launch in _launches([each.config for each in planned.services.values()]):
             check_mounts(launch)
     except RelativeMountError as error:
         raise CliError(clean(error.args[0]), try_=clean(error.args[1])) from None
@@ -106,7 +107,16 @@ def adapt_to_cluster(
         report.info(clean(_describe(each)))
         for warning in _warnings(each, around, is_in_place=bool(host) and host == _own_host(session)):
             report.warn(clean(warning))
-    return project
+    _warn_of_writers(project, planned, report)
+    return planned
+
+
+def _warn_of_writers(project: Project, planned: Project, report: Report) -> None:
+    """Warn of replicas that write to one relative path, unless it is a text file or a copy in the `planned` project."""
+    for name, each in project.services.items():
+        is_relative = contested_volume(each.config, stack=project.name) in project.relative_mounts
+        if is_relative and (warning := shared_volume_warning(planned.services[name].config, project.name)):
+            report.warn(clean(f"{name}: {warning}"))
 
 
 def _launches(configs: Sequence[ServiceConfig]) -> list[LaunchConfig]:
@@ -252,7 +262,8 @@ def check_files_arrived(project: Project, stack: RemoteStack, names: Sequence[st
             if any(sign in (container.get("transitioningMessage") or "") for sign in signs):
                 advice = (
                     "to keep the data, list the path under `x-corral: {data: […]}`; otherwise make your changes"
-                    " there with `node cp` or `node compose exec`, and run `up --force-recreate`"
+                    " there with `node cp` or `node compose exec`, and run `up --force-recreate`; if the file is only"
+                    " open, run `node compose stop` and `up`"
                 )
                 what = f"service {name} is deployed, but with its earlier files"
                 raise CliError(what, clean(container["transitioningMessage"]), advice)

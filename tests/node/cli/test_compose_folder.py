@@ -216,6 +216,16 @@ def test_only_a_text_file_may_get_a_second_writer(compose: Compose, files: dict[
     assert compose("scale web=2").code == code
 
 
+@pytest.mark.parametrize(("source", "content", "warnings"), [("./a", "text", 0), ("./a", "\0", 1), ("/srv/a", "", 1)])
+def test_new_replicas_are_warned_of_unless_they_share_a_text_file(
+    compose: Compose, source: str, content: str, warnings: int
+) -> None:
+    project(f"{source}:/a", more="scale: 2")
+    put({"a": content})
+    done = compose("up -d")
+    assert (done.code, (done.out + done.err).count("corrupts a database")) == (0, warnings)
+
+
 @pytest.mark.parametrize(("outer", "inner"), [("ro", "rw"), ("rw", "ro"), ("rw", "rw")])
 def test_folder_within_another_is_one_volume_for_both(compose: Compose, served: Served, outer: str, inner: str) -> None:
     write(
