@@ -151,9 +151,14 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
     if plan.obstacles:
         detail = f"release {target.number} cannot be restored, since {'; '.join(plan.obstacles[:5])}"
         raise ApiError("Conflict", f"{detail}: deploy its files instead")
+    risks = [f"starts {name} without what it has written to {volumes}" for name, volumes in plan.unmounts.items()]
     if plan.kept:
-        detail = f"release {target.number} gives {', '.join(plan.kept)} an image that is not the last to have run on"
-        detail += " the data, and that may fail to read it or damage it"
+        risks.append(
+            f"gives {', '.join(plan.kept)} an image that is not the last to have run on the data, and that may fail to"
+            " read it or damage it"
+        )
+    if risks:
+        detail = f"release {target.number} {', and '.join(risks)}"
         raise ApiError("Conflict", detail, field="downgrade", extra={"release": target.number})
     return c.DeployRelease(
         id=stack.id,
@@ -224,7 +229,12 @@ RELEASES = (
         plural="restoreReleaseInputs",
         fields={
             "downgrade": define(
-                "boolean", CREATE, description="whether earlier images may run on data that later ones have used"
+                "boolean",
+                CREATE,
+                description=(
+                    "whether earlier images may run on data that later ones have used, and the volumes of relative"
+                    " paths that were added since may be unmounted"
+                ),
             ),
             "key": RELEASE_KEY,
             "number": define("int", CREATE | NULLABLE, min=1, description="by default the release that served last"),

@@ -207,6 +207,7 @@ def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.A
         )
     plan = plan_rollback(view, good, release.watched, downgrades=False)
     exceptions = [f"{name} {why}" for name, why in plan.kept.items()] + plan.obstacles
+    exceptions += (f"{name} would start without {volumes}" for name, volumes in plan.unmounts.items())
     outcome = f"rolled back to release {good.number}" + (f", but {'; '.join(exceptions)}" if exceptions else "")
     return replace(step, state="rolling-back", message=f"{step.message}; {outcome}", changes=tuple(plan.changes))
 

@@ -1,7 +1,8 @@
 """Plans the commands that take a stack back to one of its releases, automatically or at a user's request.  Pure.
 
-A rollback never removes a service, abandons a volume or runs a completed job again: an old migration may fail on a new
-schema. Once a newer image of any service has started on a volume, an earlier one returns to it only with consent.
+A rollback never removes a service, abandons a named volume or runs a completed job again: an old migration may fail on
+a new schema. Once a newer image of any service has started on a volume, an earlier one returns to it only with consent.
+The volume of a project's relative path, which is often just configuration, is unmounted only with consent too.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -30,7 +31,14 @@ from node.state.builds import is_current_version
 from node.state.jobs import has_ended, runs_once
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
-from node.state.resources.volumes import anonymous_data, folder_keys, may_lose_data, overlapping_keys, sources_of
+from node.state.resources.volumes import (
+    anonymous_data,
+    anonymous_paths,
+    folder_keys,
+    may_lose_data,
+    overlapping_keys,
+    sources_of,
+)
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data, write_same_data
@@ -77,8 +85,16 @@ class RollbackPlan:
     changes: list[c.ServiceCommand] = field(default_factory=list)
     kept: dict[str, str] = field(default_factory=dict)
     """The services that stay as they are because another image has started on their data: name → explanation."""
+    unmounts: dict[str, str] = field(default_factory=dict)
+    """The services that stay as they are because they would lose volumes of relative paths: name → those volumes."""
     obstacles: list[str] = field(default_factory=list)
     """Why other services cannot go back."""
+
+    def asks_consent(self, name: str, why_kept: str, unmounted: str) -> bool:
+        """Note a service in `kept` and in `unmounts` where the text is not empty, and return whether either is."""
+        self.kept |= {name: why_kept} if why_kept else {}
+        self.unmounts |= {name: unmounted} if unmounted else {}
+        return bool(why_kept or unmounted)
 
 
 class DataUse(NamedTuple):
@@ -141,7 +157,8 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
     """Plan the return to `target`, either automatic and `only` for the services with these ids, or requested.
 
     A requested rollback leaves the scale alone, as in Kubernetes: it follows the load, and not the code.
-    `downgrades` is the user's consent to run earlier images on data that later ones have used.
+    `downgrades` is the user's consent to run earlier images on data that later ones have used, and to unmount the
+    volumes of relative paths.
     """
     plan, wanted = RollbackPlan(), {each.id: each for each in target.services}
     added, restored, restarted = list[Service](), list[ReleasedService](), list[Service]()
@@ -155,8 +172,10 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
             plan.obstacles += [_describe_removal(view, released.name)] if released else []
         elif released is None:
             added.append(row)
-        elif not downgrades and (why := _why_data_forbids(view, row, released, later_writes)):
-            plan.kept[row.name] = why
+        elif not downgrades and plan.asks_consent(
+            row.name, _why_data_forbids(view, row, released, later_writes), _unmounted_paths(view, row, released)
+        ):
+            continue
         elif isinstance(way := _restore_version(view, row, released), str):
             plan.obstacles.append(f"{row.name} {way}")
         else:
@@ -291,18 +310,50 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
     return ""
 
 
-def _added_data(row: Service, released: ReleasedService) -> str | None:
+def _added_data(row: Service, released: ReleasedService, anonymous: Collection[str] = ()) -> str:
     version = version_numbered(row, released.version)
-    return None if version is None else abandoned_data(row, version.launch, version.sidekicks, ())
+    return "" if version is None else abandoned_data(row, version.launch, version.sidekicks, anonymous)
+
+
+def _without_relative_paths(row: Service) -> Service:
+    def strip(launch: LaunchConfig) -> LaunchConfig:
+        relative = {launch.volume_at(each.target) for each in launch.secrets if each.is_from_project}
+        return replace(launch, data_volumes=tuple(each for each in launch.data_volumes if each not in relative))
+
+    sidekicks = tuple(replace(each, launch=strip(each.launch)) for each in row.sidekicks)
+    return replace(row, launch=strip(row.launch), sidekicks=sidekicks)
+
+
+def _has_old_containers(row: Service, released: ReleasedService) -> bool:
+    is_open = row.state in OPEN_UPGRADE_STATES
+    return is_open and row.upgrade is not None and row.upgrade.previous_stamp == released.version_stamp
+
+
+def _may_have_written(view: StackView, row: Service, released: ReleasedService) -> bool:
+    """Whether the volumes that a service has got since `released` can have data."""
+    return _runs_on_data(view, row) or not _has_old_containers(row, released)
+
+
+def _unmounted_paths(view: StackView, row: Service, released: ReleasedService) -> str:
+    """Name the volumes that a service loses with `released`, if all are of relative paths; else empty."""
+    has_others = _added_data(_without_relative_paths(row), released)
+    return _added_data(row, released) if _may_have_written(view, row, released) and not has_others else ""
+
+
+def _anonymous_paths(view: StackView, row: Service) -> list[str]:
+    left = (each for host in view.state.hosts.values() if host.removed is None for each in host.anonymous_volumes)
+    return [*anonymous_paths(view.containers[row.id]), *(each.path for each in left if each.service_id == row.id)]
 
 
 def _restore_version(view: StackView, row: Service, released: ReleasedService) -> list[c.ServiceCommand] | str:
     """Return the commands that give a service the launch configs of `released`, or why that is impossible."""
-    upgrade, version = row.upgrade, version_numbered(row, released.version)
-    is_kept = row.state in OPEN_UPGRADE_STATES and upgrade and upgrade.previous_stamp == released.version_stamp
-    if (lost := _added_data(row, released)) and (_runs_on_data(view, row) or not is_kept):
+    version = version_numbered(row, released.version)
+    # `abandon_data` switches off the state's whole check, so the consent is limited to relative paths here.
+    anonymous = _anonymous_paths(view, row) if _added_data(row, released) else ()
+    lost = _added_data(_without_relative_paths(row), released, anonymous)
+    if lost and _may_have_written(view, row, released):
         return f"would start without its data in {lost}"
-    if is_kept:
+    if _has_old_containers(row, released):
         return [c.RollBackUpgrade(id=row.id)]
     if row.launch_number == released.version or is_completed_job(view, row) or _is_awaited_job(view, row):
         return []
@@ -324,6 +375,7 @@ def _upgrade_to(row: Service, version: LaunchVersion, released: ReleasedService)
         launch=version.launch,
         sidekicks=version.sidekicks,
         builds=version.builds,
+        abandon_data=bool(_added_data(row, released)),
         batch_size=pace.batch_size,
         interval_ms=pace.interval_ms,
         start_first=pace.start_first and can_start_first(row, launches_of(version.launch, version.sidekicks)),

@@ -320,3 +320,15 @@ def test_export_keeps_copies_volumes_and_gpus(compose: Compose, typed: Typed) ->
     lines(compose("create"))
     typed("stack", "export", "shop", "-o", "exported")
     assert compose("-p shop -f exported/docker-compose.yml diff --json").json == []
+
+
+@pytest.mark.parametrize("file", ["conf", "conf/a"])
+def test_rollback_unmounts_a_relative_path_only_with_consent(compose: Compose, served: Served, file: str) -> None:
+    put({file: "1"})
+    for mounts in (["./pg:/pg"], ["./pg:/pg", "./conf:/conf"]):
+        project(*mounts)
+        lines(compose("up -d"))
+    refused = compose("up -d --rollback")
+    assert (refused.code, "without what it has written to shop_conf." in refused.err) == (1, True)
+    lines(compose("up -d --rollback -y"))
+    assert shape(served) == "volume project-folder"
