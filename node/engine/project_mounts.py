@@ -26,7 +26,7 @@ from node.engine.selinux import label_for_containers
 from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, read_record, sync_tree
 from node.installation.container import on_host
 from node.model import LaunchConfig, SecretMount
-from node.model.file_trees import NOT_UPDATED, OTHER_VERSION, PAYLOAD_NAME, TreeEntry
+from node.model.file_trees import FILES_KEPT, MAGIC, NOT_UPDATED, OTHER_VERSION, PAYLOAD_NAME, TreeEntry
 from node.plan.host.spec import UUID_LABEL
 from node.ports import EngineError
 from node.state.resources.volumes import mounts_with_targets
@@ -115,8 +115,8 @@ class ProjectMounts:
             try:
                 with self._locks[each.volume or each.mount.name], _staging_beside(root) as staging:
                     before = read_record(root).version
-                    conflict = _update(client, each.mount, secrets / str(each.number), root, staging)
-                    self._secrets.set_warning(uuid, each.number, conflict and _describe_conflict(each.mount, conflict))
+                    conflict = _update(client, each.mount, secret := secrets / str(each.number), root, staging)
+                    self._secrets.set_warning(uuid, each.number, describe_delivery(each.mount, secret, root, conflict))
                     if each.volume and read_record(root).version != before:
                         version = "" if conflict else self._version_for(uuid, each)
                         affected += self._warn_others(client, each.volume, version)
@@ -204,9 +204,14 @@ def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Pa
     return sync_tree(root, staged, in_place=is_file)
 
 
-def _describe_conflict(mount: SecretMount, path: str) -> str:
-    what = "it, or has it open" if mount.kind == "project-file" else ascii(path[-80:])
-    return f"{NOT_UPDATED}{mount.target}: a container has written {what}"
+def describe_delivery(mount: SecretMount, secret: Path, root: Path, conflict: str) -> str:
+    """Say why `root` lacks the version in the file `secret` after an update with this `conflict`; else empty."""
+    if conflict:
+        what = "it, or has it open" if mount.kind == "project-file" else ascii(conflict[-80:])
+        return f"{NOT_UPDATED}{mount.target}: a container has written {what}"
+    is_empty = mount.kind == "project-folder" and secret.read_bytes() in (b"", MAGIC)
+    has_leftovers = is_empty and any(each.is_regular for each in read_record(root).files.values())
+    return f"{FILES_KEPT}{mount.target}" if has_leftovers else ""
 
 
 def _link_file(root: Path, staging: Path) -> None:

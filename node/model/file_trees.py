@@ -23,6 +23,8 @@ NOT_UPDATED = "the project's changes are not applied to "
 """The start of a container's message if a change would overwrite data; the mount's target and a colon follow."""
 OTHER_VERSION = "another container has put its version of the project's files at "
 """The start of a running container's message if its volume was updated for another container; the target follows."""
+FILES_KEPT = "the project has nothing, and the files of another release stay, at "
+"""The start of a container's message if its volume has project files that its version lacks; the target follows."""
 
 TreePath = Annotated[
     str, msgspec.Meta(max_length=4096, pattern=rf"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){{1,{MAX_LEVELS}}}\Z")

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.redeploys.rollbacks import StackView, is_completed_job, may_convert_data, plan_rollback
 from node.model import STEADY_MS, Container, Release, Service
-from node.model.file_trees import NOT_UPDATED, OTHER_VERSION
+from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
 from node.state.builds import is_current_version
 from node.state.jobs import has_ended, is_job
 from node.state.launch_history import version_numbered
@@ -61,7 +61,8 @@ def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | N
     waiting = [row for row in watched if not _serves(view, row, now) or _is_withdrawn(row, release)]
     if not waiting:
         removals = (c.RemoveService(id=each) for each in release.retired if each in view.services)
-        warning = "; ".join(filter(None, (_describe_other_files(view), _describe_old_files(view, watched))))
+        notes = _describe_other_files(view), _describe_old_files(view, watched), _describe_kept_secrets(view, release)
+        warning = "; ".join(filter(None, notes))
         return ReleaseStep(replace(step, state="succeeded", message=warning, changes=(*confirmations, *removals)))
     if (ready := sum(is_container_ready(each) for row in watched for each in view.present(row))) > release.ready:
         return ReleaseStep(replace(step, ready=ready))
@@ -89,7 +90,22 @@ def _describe_other_files(view: StackView) -> str:
     """Name the services whose volumes lack their version of the project's files; unchanged ones may share a volume."""
     reports = ((each.name, row.seen.message or "") for each in view.services.values() for row in view.present(each))
     parts = {(name, part) for name, message in reports for part in message.split("; ")}
-    return "; ".join(f"{name}: {part}" for name, part in sorted(parts) if part.startswith((NOT_UPDATED, OTHER_VERSION)))
+    # A folder of data is missing in most checkouts, so that is news only in a release that changes files.
+    before = {one.name: one.secrets for each in view.stack.good_releases[:1] for one in each.services}
+    changed = {each.name for each in view.stack.releases[-1].services if each.secrets != before.get(each.name)}
+    return "; ".join(
+        f"{name}: {part}"
+        for name, part in sorted(parts)
+        if part.startswith((NOT_UPDATED, OTHER_VERSION)) or (part.startswith(FILES_KEPT) and name in changed)
+    )
+
+
+def _describe_kept_secrets(view: StackView, release: Release) -> str:
+    """Name the secrets that were updated in place since the release that `release` restores; else empty."""
+    restored = (one for each in view.stack.releases if each.number == release.restores for one in each.services)
+    then = {name: identity for each in restored for name, identity in each.secrets.items()}
+    kept = {name for each in release.services for name, now in each.secrets.items() if then.get(name, now) != now}
+    return f"not back: {', '.join(sorted(kept))}, whose earlier value was overwritten" if kept else ""
 
 
 def _find_intervention(view: StackView, release: Release) -> str | None:

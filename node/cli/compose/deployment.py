@@ -135,6 +135,8 @@ class Deployment:
         """
         stack, session = self.stack, self.stack.session
         self._warn(plan)
+        for name in (each.name for each in plan if each.kind == "secret" and each.steps and each.name in stack.secrets):
+            self.report.warn(f"{name} has a `name` of its own, so it is overwritten, and no rollback restores it")
         held = any(row.get("domains") for row in stack.services.values())
         self._create([_without_domains(each) for each in plan] if held else plan, self.report.debug)
         plan = [_after_creation(each, lacks_domains=held) for each in plan if each.kind != "secret"]

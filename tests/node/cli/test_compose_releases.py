@@ -120,3 +120,11 @@ def test_up_warns_when_a_volume_hides_the_files_of_a_new_image(compose: Compose,
     )
     served.do(served.replica.apply, ReportContainers(node=state.hosts[row.host_id or 0].node, observations=(written,)))
     assert "warning: VOLUME /app of web counts as data" in str(deploy(compose, "image: b"))
+
+
+def test_secret_that_is_overwritten_is_named_by_up_and_by_a_rollback(compose: Compose, served: Served) -> None:
+    served.do(give_key, served.replica)
+    deploy(compose, "image: a, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: one}}")
+    said = deploy(compose, "image: b, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: two}}")
+    assert "no rollback restores it" in str(said)
+    assert "not back: k," in compose("up -d --rollback").err

@@ -15,8 +15,10 @@ import msgspec
 import pytest
 
 from node.cli.compose.packing import read_content
+from node.engine.project_mounts import describe_delivery
 from node.engine.tree_sync import StagedTree, read_record, sync_tree
-from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, RECORD_NAME
+from node.model import SecretMount
+from node.model.file_trees import FILES_KEPT, MAGIC, MAX_HEADER_BYTES, RECORD_NAME
 
 Files = dict[str, str]
 
@@ -251,3 +253,14 @@ def test_code_follows_the_project_beside_a_database_and_caches(volume: Path) -> 
     assert not deploy(volume, {"app.py": "2"})
     put(volume, {"app.db": "\0"})
     assert not deploy(volume, {"app.py": "3", "static/logo.png": "\0"})
+
+
+@pytest.mark.parametrize("nothing", [b"", MAGIC])
+def test_files_that_outlast_their_folder_in_the_project_are_reported(
+    volume: Path, tmp_path: Path, nothing: bytes
+) -> None:
+    (secret := tmp_path / "secret").write_bytes(nothing)
+    mount = SecretMount("a", "/a", kind="project-folder")
+    assert describe_delivery(mount, secret, volume, "") == ""
+    deploy(volume, {"bad.conf": "typo"})
+    assert describe_delivery(mount, secret, volume, "") == f"{FILES_KEPT}/a"

@@ -14,7 +14,7 @@ from node.capabilities.monitoring.plan.problems.services import problems_of_rele
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.redeploys.releases import DEADLINE_MS
 from node.model import Confinement, Container, Domain, RefusedError, Release, SecretMount
-from node.model.file_trees import NOT_UPDATED, OTHER_VERSION
+from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
 from node.runtime.slices import in_slices
 from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
@@ -504,3 +504,11 @@ async def test_webhook_and_release_say_when_a_volume_hides_the_files_of_a_new_im
             assert ("VOLUME /app of db" in str(text)) == (not labels)
         await deploy(shop, upgrade(shop, "db", 101, labels={"corral.move": "always"}))
         assert not problems(shop)
+
+
+async def test_kept_files_are_named_only_by_a_release_that_changes_files(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        fields = await with_text_file(shop)
+        shop.faults["db"] |= {"message": f"{FILES_KEPT}/a"}
+        assert (await deploy(shop, upgrade(shop, "db", 100, **fields))).message == f"db: {FILES_KEPT}/a"
+        assert not (await deploy(shop, upgrade(shop, "db", 101, **fields))).message
