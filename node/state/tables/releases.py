@@ -139,12 +139,20 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
         commit=command.commit[:MAX_TEXT],
         services=tuple(each if each.id in changed else _last_served(txn, stack, each) for each in staying),
         watched=tuple(sorted(changed)),
-        retired=tuple(sorted(set(command.retired))),
+        retired=tuple(sorted({*command.retired, *_still_retired(txn, stack, earlier, command)})),
         restores=command.restores,
     )
     txn.put(_with_release(stack, release))
     _update_readiness_checks(txn, stack.id, release.watched, before)
     return Done("stack", stack.id)
+
+
+def _still_retired(txn: Txn, stack: Stack, earlier: Release | None, command: c.DeployRelease) -> set[int]:
+    """Return the services that a superseded release has stopped, and that its successor must remove or start again."""
+    if earlier is None or earlier.state != "deploying" or command.restores:
+        return set()
+    stopped = {each for each, row in services_of(txn, stack).items() if not STATE_TRAITS[row.state].runs}
+    return stopped.intersection(earlier.retired) - {each.id for each in command.changes}
 
 
 def _too_large(stack: Stack, what: str) -> RefusedError:

@@ -512,3 +512,11 @@ async def test_kept_files_are_named_only_by_a_release_that_changes_files(autojum
         shop.faults["db"] |= {"message": f"{FILES_KEPT}/a"}
         assert (await deploy(shop, upgrade(shop, "db", 100, **fields))).message == f"db: {FILES_KEPT}/a"
         assert not (await deploy(shop, upgrade(shop, "db", 101, **fields))).message
+
+
+async def test_retired_service_returns_after_the_failure_of_a_superseding_release(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        begin(shop, upgrade(shop, "app", BROKEN), retired=(1,))
+        await trio.sleep(1)
+        await deploy(shop, upgrade(shop, "app", BROKEN, user="x"))
+        assert shop.runs("db", 100)
