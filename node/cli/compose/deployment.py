@@ -22,6 +22,7 @@ from node.cli.compose.stack import (
     service_body,
     upgrade_strategy_body,
 )
+from node.cli.confirming import warn_of_anonymous_volumes
 from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import REMOVED_STATES, is_sidekick
@@ -120,6 +121,13 @@ class Deployment:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
+    def confirm_orphans(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
+        """Ask before `plan` removes a service with data in anonymous volumes.  Raises CliError without consent."""
+        rows = self.stack.rows([each.name for each in plan if "remove" in each.steps])
+        if any(row.get("anonymousVolumes") for row in rows):
+            warn_of_anonymous_volumes(self.stack.session, rows)
+            self.stack.session.confirm("Remove the orphans, and leave that data behind?", yes=yes)
+
     def _warn(self, plan: Sequence[PlanEntry]) -> None:
         for each in plan:
             if each.warning:
@@ -170,6 +178,7 @@ class Deployment:
             self._apply_networks([each for each in plan if each.kind == "service"])
             for each in (each for each in plan if each.kind == "service"):
                 if "remove" in each.steps:
+                    self.report.info(f"Removing service {each.name}")
                     self.stack.act(each.name, "remove")
                     continue
                 self._request_changes(each, chosen)

@@ -128,3 +128,15 @@ def test_secret_that_is_overwritten_is_named_by_up_and_by_a_rollback(compose: Co
     said = deploy(compose, "image: b, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: two}}")
     assert "no rollback restores it" in str(said)
     assert "not back: k," in compose("up -d --rollback").err
+
+
+def test_orphan_with_data_in_an_anonymous_volume_is_removed_only_with_consent(compose: Compose, served: Served) -> None:
+    deploy(compose, "image: a")
+    (row,) = served.replica.state.containers.values()
+    report = Observation(container_id=row.id, seen=replace(row.seen, anonymous_volumes={"/pg": "1" * 64}))
+    node = served.replica.state.hosts[row.host_id or 0].node
+    served.do(served.replica.apply, ReportContainers(node=node, observations=(report,)))
+    write("services: {renamed: {image: a}}")
+    refused = compose("up -d --remove-orphans")
+    assert (refused.code, "web has data in /pg" in refused.err, states(served)) == (1, True, {"web": "active"})
+    assert "Removing service web" in compose("up -d --remove-orphans -y").err
