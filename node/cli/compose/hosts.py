@@ -223,7 +223,9 @@ def _hidden_folders(each: RelativeMount, around: MountContext) -> list[str]:
     """Return the folders of hosts that may have the data of a path which is about to get a new volume."""
     if not each.source or is_folder(each.source) or each.source in {*around.on_hosts, *named_volumes(around.running)}:
         return []
-    return sorted(name for name in around.on_hosts if may_be_checkout_of(name, each))
+    # Any folder could be a checkout of `.`, so its name must be that of this one.
+    ending = "/" + each.path.rpartition("/")[2]
+    return sorted(name for name in around.on_hosts if may_be_checkout_of(name, each) and name.endswith(ending))
 
 
 def _check_no_data_left(

@@ -332,3 +332,10 @@ def test_rollback_unmounts_a_relative_path_only_with_consent(compose: Compose, s
     assert (refused.code, "without what it has written to shop_conf." in refused.err) == (1, True)
     lines(compose("up -d --rollback -y"))
     assert shape(served) == "volume project-folder"
+
+
+def test_folder_of_another_stack_is_not_taken_for_a_checkout_of_the_whole_project(compose: Compose) -> None:
+    for mounts, line in ((["/srv/db:/d"], "-p blog up -d"), ([], "-p blog down"), ([], "up -d"), ([".:/a"], "up -d")):
+        project(*mounts)
+        said = lines(compose(line))
+    assert "/srv/db" not in str(said)
