@@ -122,12 +122,12 @@ def test_up_warns_when_a_volume_hides_the_files_of_a_new_image(compose: Compose,
     assert "warning: VOLUME /app of web counts as data" in str(deploy(compose, "image: b"))
 
 
-def test_secret_that_is_overwritten_is_named_by_up_and_by_a_rollback(compose: Compose, served: Served) -> None:
+def test_secret_that_is_overwritten_is_named_by_up_and_by_a_rollback(compose: Compose, served: Served, typed: Typed) -> None:
     served.do(give_key, served.replica)
     deploy(compose, "image: a, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: one}}")
     said = deploy(compose, "image: b, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: two}}")
     assert "no rollback restores it" in str(said)
-    assert "not back: k," in compose("up -d --rollback").err
+    assert "not back: k," in typed("stack", "rollback", "shop", "--to", "1").err
 
 
 def test_orphan_with_data_in_an_anonymous_volume_is_removed_only_with_consent(compose: Compose, served: Served) -> None:
