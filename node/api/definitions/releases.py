@@ -20,6 +20,7 @@ from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Release, ReleasedService, ReleaseState, Service, Stack
 from node.state.launch_history import version_numbered
+from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.releases import differing_fields, latest_number, snapshot_service, supports_releases
 from node.state.units import launches_of
 
@@ -124,6 +125,8 @@ def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
             has_ports = any(each.ports for each in launches_of(row.launch, row.sidekicks))
             if isinstance(command, c.RemoveService) and not has_ports:
                 retired.append(row.id)
+            elif isinstance(command, c.UpgradeService) and not data.get("pull"):
+                changes.append(_with_running_digests(command, row))
             else:
                 changes.append(command)
         return c.DeployRelease(
@@ -136,6 +139,14 @@ def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
         )
 
     return build
+
+
+def _with_running_digests(command: c.UpgradeService, row: Service) -> c.UpgradeService:
+    """Keep the digests that a service has for its tags: the registry's latest may be one that was rolled back."""
+    launches = launches_of(command.launch, command.sidekicks or ())
+    pulled = {each.image for each in launches if each.labels.get(PULL_LABEL) == "always"}
+    kept = {image: build for image, build in row.builds.items() if build.digest and image not in pulled}
+    return replace(command, builds=kept | command.builds)
 
 
 def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
@@ -220,6 +231,7 @@ RELEASES = (
             "commit": define("string", CREATE | NULLABLE, max_length=80, valid_chars="a-z0-9-"),
             "isolated": define("boolean", CREATE | NULLABLE),
             "key": RELEASE_KEY,
+            "pull": define("boolean", CREATE, description="whether upgrades resolve the tags of unchanged images anew"),
             "steps": define("array[releaseStep]", CREATE),
         },
         acl={"admin": "c", "project": "c"},

@@ -67,6 +67,7 @@ class Deployment:
     report: Report
     """The logger for progress and warnings."""
     _done: int = 0
+    _has_pulled: bool = False
 
     def plan(self, texts: Sequence[str], options: PlanOptions) -> list[PlanEntry]:
         """Return the changes that would make the stack match the project, without applying them.
@@ -187,7 +188,12 @@ class Deployment:
                 if each.steps.keys() & {"start", "confirm"}:  # Any step makes the release wait for the service.
                     self.stack.update(each.name, self._skip_dependencies_field(each.name, chosen))
         isolated = self.project.is_isolated if any(each.kind == "stack" and each.steps for each in plan) else None
-        return {"steps": steps, "isolated": isolated, "commit": find_commit(self.project.folder)}
+        return {
+            "steps": steps,
+            "isolated": isolated,
+            "commit": find_commit(self.project.folder),
+            "pull": self._has_pulled,
+        }
 
     def _apply_networks(self, plan: Sequence[PlanEntry]) -> None:
         """Change all networks before any service starts: a service may need its peers in order to become healthy."""
@@ -405,7 +411,7 @@ class Deployment:
         With `cached`, only hosts that already have an image pull it. Returns the names of the services that run another
         digest than the one pulled.
         """
-        session, outdated = self.stack.session, set[str]()
+        session, outdated, self._has_pulled = self.stack.session, set[str](), True
         configs = [self.project.services[name].config for name in names if name in self.project.services]
         pulls = {
             (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None

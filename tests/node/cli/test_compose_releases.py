@@ -122,7 +122,9 @@ def test_up_warns_when_a_volume_hides_the_files_of_a_new_image(compose: Compose,
     assert "warning: VOLUME /app of web counts as data" in str(deploy(compose, "image: b"))
 
 
-def test_secret_that_is_overwritten_is_named_by_up_and_by_a_rollback(compose: Compose, served: Served, typed: Typed) -> None:
+def test_secret_that_is_overwritten_is_named_by_up_and_by_a_rollback(
+    compose: Compose, served: Served, typed: Typed
+) -> None:
     served.do(give_key, served.replica)
     deploy(compose, "image: a, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: one}}")
     said = deploy(compose, "image: b, scale: 0, secrets: [key]", "secrets: {key: {name: k, content: two}}")

@@ -1887,6 +1887,7 @@ export interface ReleaseInput extends Resource {
   readonly commit: string | null;
   readonly isolated: boolean | null;
   readonly key: string | null;
+  readonly pull: boolean;
   readonly steps: readonly ReleaseStep[];
 }
 

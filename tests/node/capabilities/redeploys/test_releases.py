@@ -16,6 +16,7 @@ from node.capabilities.redeploys.releases import DEADLINE_MS
 from node.model import Confinement, Container, Domain, RefusedError, Release, SecretMount
 from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
 from node.runtime.slices import in_slices
+from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import give_key
@@ -520,3 +521,19 @@ async def test_retired_service_returns_after_the_failure_of_a_superseding_releas
         await trio.sleep(1)
         await deploy(shop, upgrade(shop, "app", BROKEN, user="x"))
         assert shop.runs("db", 100)
+
+
+async def request_step(shop: Shop, action: str, body: dict[str, Any], **more: Any) -> Answer:
+    steps = [{"serviceId": "1s2", "action": action, "input": body}]
+    return await shop.client.post(f"{SCOPE}/environments/1e1?action=release", {"steps": steps, **more})
+
+
+@pytest.mark.parametrize(("pull", "policy", "number"), [(False, "", 1), (True, "", 2), (False, "always", 2)])
+async def test_change_of_settings_takes_the_new_build_of_a_tag_only_if_asked(
+    autojump_clock: MockClock, pull: bool, policy: str, number: int
+) -> None:
+    async with opened() as shop:
+        shop.tags["app"] = 2
+        wanted = {"imageUuid": "docker:app", "user": "x", "labels": {PULL_LABEL: policy}}
+        await request_step(shop, "upgrade", {"inServiceStrategy": {"launchConfig": wanted}}, pull=pull)
+        assert ((await outcome(shop)).state, shop.runs("app", number)) == ("succeeded", True)
