@@ -157,6 +157,8 @@ class HealthVerdict(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     is_healthy: bool
     why: str = ""
     """Why the container is unhealthy."""
+    ready_port: Annotated[int | None, Since(5)] = None
+    """The container's `ready_port` at the time of the check."""
 
 
 class ReportHealth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

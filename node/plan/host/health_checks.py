@@ -91,6 +91,8 @@ class CheckTarget(msgspec.Struct, frozen=True):
     """How often the container has started, which identifies the run that results belong to."""
     address: str
     check: HealthCheck
+    ready_port: int | None = None
+    """The container's `ready_port`, if that is what is checked."""
 
 
 class CheckSchedule:
@@ -150,7 +152,7 @@ class CheckSchedule:
         if row.seen.quiesced_for or not self._ring.hosts or self._host_id not in self._ring.observers_of(row):
             return None
         address = address_of(row, state)
-        return None if address is None else CheckTarget(row.id, row.seen.starts, address, check)
+        return None if address is None else CheckTarget(row.id, row.seen.starts, address, check, row.ready_port)
 
     def _plan(self, target: CheckTarget, at: float) -> None:
         heappush(self._due, (at, next(self._numbers), target))
@@ -189,8 +191,13 @@ class CheckSchedule:
         """Return up to `most` verdicts to report to the leader, because `state` does not reflect them yet."""
         found: list[HealthVerdict] = []
         for row_id, run in self.runs.items():
-            row = state.containers.get(row_id)
-            if run.verdict is None or row is None or row.seen.starts != self.targets[row_id].starts:
+            row, target = state.containers.get(row_id), self.targets[row_id]
+            if (
+                run.verdict is None
+                or row is None
+                or row.seen.starts != target.starts
+                or row.ready_port != target.ready_port
+            ):
                 continue
             known = health_now(row)
             is_reported = known.verdicts.get(str(self._host_id)) == run.verdict
@@ -200,7 +207,11 @@ class CheckSchedule:
             ):
                 continue
             why = "" if run.verdict else run.why
-            found.append(HealthVerdict(container_id=row_id, starts=known.starts, is_healthy=run.verdict, why=why))
+            found.append(
+                HealthVerdict(
+                    container_id=row_id, starts=known.starts, is_healthy=run.verdict, why=why, ready_port=row.ready_port
+                )
+            )
             if len(found) == most:
                 break
         return tuple(found)

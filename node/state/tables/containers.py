@@ -69,7 +69,7 @@ from node.state.service_states import STATE_TRAITS
 from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
-from node.state.tables.health import container_health, readiness_port, with_healthy_run
+from node.state.tables.health import container_health, readiness_ports, with_healthy_run
 from node.state.tables.hosts import host_by_node
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
@@ -163,7 +163,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         address=command.placement.address,
         ports=command.placement.ports,
         replaces=command.replaces,
-        ready_port=readiness_port(stack, service),
+        ready_port=min(readiness_ports(stack, service), default=None),
     )
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
     if command.keeps_primary:

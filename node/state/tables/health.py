@@ -160,16 +160,24 @@ def is_still_initializing(row: Container, unit: Iterable[Container]) -> bool:
     return has_data and row.healthy_run != row.seen.starts
 
 
-def readiness_port(stack: Stack, service: Service) -> int | None:
-    """Return the port at which a new container must listen before it counts as ready, or None.
+def readiness_ports(stack: Stack, service: Service) -> list[int]:
+    """Return the ports at which a new container must listen before it counts as ready, in the order of their checks.
 
-    During a release, that is the port of the service's first domain, unless it has a health check of its own.
+    During a release, those are the ports of the service's domains. If the service has a health check of its own, they
+    are only those that the last good release has not shown to work.
     """
     release, launch = stack.open_release, service.launch
-    if release is None or service.id not in release.watched or launch.health_check or launch.health_cmd:
-        return None
-    domains = (*service.domains, *service.label_domains) if launch.network_mode == "managed" else ()
-    return domains[0].port if domains else None
+    if release is None or service.id not in release.watched or launch.network_mode != "managed":
+        return []
+    if not (launch.health_check or launch.health_cmd):
+        return sorted({each.port for each in (*service.domains, *service.label_domains)})
+    good = (one.settings for each in stack.good_releases[:1] for one in each.services if one.id == service.id)
+    return sorted({each.port for each in service.domains} - {one.port for each in good for one in each.domains or ()})
+
+
+def _next_ready_port(txn: Txn, row: Container, after: int) -> int | None:
+    service = txn.table(Service)[row.service_id or 0]
+    return next((port for port in readiness_ports(txn.table(Stack)[service.stack_id], service) if port > after), None)
 
 
 def is_container_ready(row: Container) -> bool:
@@ -214,6 +222,7 @@ def report_health(txn: Txn, command: ReportHealth) -> Done:
     """Store a host's verdicts, and recompute the health of their containers.
 
     A verdict is ignored if the host does not observe the container, or if the container has restarted since the check.
+    A late verdict on another readiness port is ignored too.
     """
     host = host_by_node(txn, command.node)
     if len(command.verdicts) > MAX_VERDICTS:
@@ -223,13 +232,15 @@ def report_health(txn: Txn, command: ReportHealth) -> Done:
         row = txn.table(Container).get(verdict.container_id)
         if row is None or row.removed is not None or row.environment_id != host.environment_id:
             continue
-        if row.health_check is None or row.seen.starts != verdict.starts:
+        if row.health_check is None or row.seen.starts != verdict.starts or verdict.ready_port != row.ready_port:
             continue
         observers = ring.observers_of(row)
         if host.id in observers:
             health = _with_verdict(health_now(row), host.id, verdict, observers)
             if row.ready_port is not None and health.state == "healthy":
-                txn.put(msgspec.structs.replace(row, ready_port=None, health=None))
+                txn.put(
+                    msgspec.structs.replace(row, ready_port=_next_ready_port(txn, row, row.ready_port), health=None)
+                )
             else:
                 txn.put(with_healthy_run(txn, row, msgspec.structs.replace(row, health=health)))
     return Done("host", host.id)

@@ -29,7 +29,7 @@ from node.state.handlers import HANDLERS, handles
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
-from node.state.tables.health import readiness_port
+from node.state.tables.health import readiness_ports
 from node.state.tables.redeploys import MAX_TEXT, active_stack
 from node.state.tables.secret_files import secrets_by_name
 from node.state.tables.services import changeable_service, transition_service
@@ -249,12 +249,12 @@ def _update_readiness_checks(
 ) -> None:
     """Give the containers that still wait for a domain's port the port that applies now, or none.
 
-    If the port differs from that in the rows `before`, the containers that stay are checked too.
+    If none of the ports in the rows `before` is left, the containers that stay are checked too.
     """
     stack = txn.table(Stack)[stack_id]
     for service in filter(None, map(txn.table(Service).get, service_ids)):
-        port = readiness_port(stack, service)
-        has_moved = readiness_port(stack, before.get(service.id, service)) not in (None, port)
+        ports, earlier = readiness_ports(stack, service), {*readiness_ports(stack, before.get(service.id, service))}
+        port, has_moved = min(ports, default=None), bool(earlier) and earlier.isdisjoint(ports)
         for row in sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id):
             is_checked = row.ready_port or (has_moved and not row.sidekick and is_current_version(service, row))
             if is_checked and row.ready_port != port:

@@ -113,7 +113,10 @@ class SettlingReplica(FakeReplica):
             if (row.launch.is_balancer or row.ready_port) and row.seen.status == "running"
         )
         waiting = [row for row in rows if container_health(row) not in (None, "healthy")]
-        verdicts = tuple(HealthVerdict(container_id=row.id, starts=row.seen.starts, is_healthy=True) for row in waiting)
+        verdicts = tuple(
+            HealthVerdict(container_id=row.id, starts=row.seen.starts, is_healthy=True, ready_port=row.ready_port)
+            for row in waiting
+        )
         for host in self.state.hosts.values() if verdicts else ():
             self.apply(ReportHealth(node=host.node, verdicts=verdicts))
 

@@ -182,6 +182,26 @@ async def test_upgrade_by_hand_ends_a_release_and_is_not_undone(autojump_clock: 
         assert shop.runs("app", 7)
 
 
+def report_open(shop: Shop, port: int) -> None:
+    for row in shop.running("app"):
+        verdict = c.HealthVerdict(container_id=row.id, starts=1, is_healthy=True, ready_port=port)
+        shop.replica.apply(c.ReportHealth(node=node_id(1), verdicts=(verdict,)))
+
+
+@pytest.mark.parametrize("health_cmd", [None, ("CMD", "true")])
+@pytest.mark.parametrize(("open_ports", "state"), [([80], "failed"), ([80, 81], "succeeded")])
+async def test_new_containers_must_listen_at_the_port_of_each_domain(
+    autojump_clock: MockClock, health_cmd: tuple[str, ...] | None, open_ports: list[int], state: str
+) -> None:
+    domains = Domain(name="a.internal"), Domain(name="b.internal", port=81)
+    async with opened(domains=domains[:1]) as shop:
+        begin(shop, c.UpdateService(id=2, domains=domains), upgrade(shop, "app", 2, health_cmd=health_cmd))
+        for port in open_ports * 30:
+            report_open(shop, port)
+            await trio.sleep(1)
+        assert (await outcome(shop)).state == state
+
+
 @pytest.mark.parametrize("listens", [False, True])
 async def test_old_containers_serve_until_the_port_of_the_domain_answers(
     autojump_clock: MockClock, listens: bool
@@ -192,8 +212,7 @@ async def test_old_containers_serve_until_the_port_of_the_domain_answers(
         await trio.sleep(60)
         assert shop.running("app")[:2] == old
         while listens and shop.replica.state.stacks[1].open_release:
-            verdicts = (c.HealthVerdict(container_id=row.id, starts=1, is_healthy=True) for row in shop.running("app"))
-            shop.replica.apply(c.ReportHealth(node=node_id(1), verdicts=tuple(verdicts)))
+            report_open(shop, 8000)
             await trio.sleep(1)
         assert ("port 8000" in (await outcome(shop)).message) != listens
         assert shop.runs("app", 2 if listens else 1)
