@@ -258,6 +258,7 @@ class Node:
             comparer=self._comparer,
             backups=data.backups,
             restored=data.restored,
+            is_port_closed=host.streams.is_port_closed,
             logs=MergedLogs(host.streams, base.consensus),
         )
 

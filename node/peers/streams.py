@@ -73,6 +73,8 @@ from protocol.wire import Frame, FrameReader, encode_frame
 MAX_STREAMS = 1024
 """Maximum number of streams that this host serves at the same time."""
 STATS_INTERVAL = 1.0
+PROBE_TIMEOUT = 2.0
+"""Seconds after which a port that has not refused a connection counts as open."""
 DRAIN_TIMEOUT = 5.0
 """Seconds that the serving side waits, after its last message, for the other side to close the stream."""
 
@@ -128,6 +130,17 @@ class Streams:
             raise StreamFailed(_describe(host, error)) from None
         async with run_stream_end(channel, reader, early) as stream:
             yield stream
+
+    async def is_port_closed(self, row: Container, port: int) -> bool:
+        """Return whether a container's host fails to connect to one of its ports; False if that host is silent."""
+        answer = None
+        try:
+            with trio.move_on_after(PROBE_TIMEOUT):
+                async with self.open(row.host_id or 0, ReachPort(row.id, port)) as stream:
+                    answer = await stream.receive()
+        except* (StreamFailed, StreamClosed):
+            pass
+        return isinstance(answer, Ended) and bool(answer.error)
 
     @asynccontextmanager
     async def _open_here(self, request: StreamRequest) -> AsyncIterator[StreamEnd]:

@@ -41,6 +41,7 @@ from node.http.server.errors import ApiError
 from node.model import (
     AuditEntry,
     Confinement,
+    Container,
     State,
 )
 from node.network.names.lookups import Lookups
@@ -112,6 +113,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     lost: Callable[[], Collection[NodeId]] = frozenset
     """Returns the ids of the nodes whose hosts do not answer."""
     logs: MergedLogs
+    is_port_closed: Callable[[Container, int], Awaitable[bool]]
+    """Returns whether a container refuses connections to a port."""
     images: LocalImages
     comparer: SecretComparer
     """Compares stored secrets with given values."""

@@ -15,6 +15,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Deferred, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
+from node.capabilities.redeploys.port_checks import find_closed_port
 from node.capabilities.redeploys.rollbacks import StackView, plan_rollback, rollback_target
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
@@ -129,6 +130,8 @@ def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
                 changes.append(_with_running_digests(command, row))
             else:
                 changes.append(command)
+        if closed := await find_closed_port(StackView(call.state, stack), changes, call.node.is_port_closed):
+            raise ApiError("Conflict", f"{closed}: give its domain the port at which it listens")
         return c.DeployRelease(
             id=stack.id,
             key=data.get("key") or call.new_uuid(),

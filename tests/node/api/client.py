@@ -139,6 +139,15 @@ class NoOrchestrator:
         raise OrchestratorError("nothing is set up on this host")
 
 
+CLOSED_PORT = 9
+"""The only port at which containers refuse connections."""
+
+
+async def _is_port_closed(row: object, port: int) -> bool:
+    await trio.lowlevel.checkpoint()
+    return port == CLOSED_PORT
+
+
 def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
     """Return the parts of a node that no host answers, with stand-ins for those that would run a program."""
     me, engine, link = replica.consensus.node, MemoryEngine(replica.now_ms), LoopbackLink(NodeId(""))
@@ -155,6 +164,7 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "cluster_secrets": ClusterSecrets(PRIVATE, replica, replica.rng),
         "comparer": KeyHolder(),
         "images": NoImages(),
+        "is_port_closed": _is_port_closed,
         "join_secrets": JoinSecrets(me, PRIVATE, lambda: replica.state, link),
         "linearizable_read": lambda timeout: trio.lowlevel.checkpoint(),
         "logs": NoLogs(),

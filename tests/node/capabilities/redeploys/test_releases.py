@@ -21,7 +21,7 @@ from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import give_key
 from tests.fakes.states import launch, node_id
-from tests.node.api.client import Answer
+from tests.node.api.client import CLOSED_PORT, Answer
 from tests.node.capabilities.redeploys.test_redeployer import BROKEN, SCOPE, Shop, build, opened
 
 DATA = ("rows:/data",)
@@ -556,3 +556,10 @@ async def test_change_of_settings_takes_the_new_build_of_a_tag_only_if_asked(
         wanted = {"imageUuid": "docker:app", "user": "x", "labels": {PULL_LABEL: policy}}
         await request_step(shop, "upgrade", {"inServiceStrategy": {"launchConfig": wanted}}, pull=pull)
         assert ((await outcome(shop)).state, shop.runs("app", number)) == ("succeeded", True)
+
+
+@pytest.mark.parametrize(("port", "status"), [(CLOSED_PORT, 409), (81, 202)])
+async def test_domain_is_not_routed_to_a_closed_port(autojump_clock: MockClock, port: int, status: int) -> None:
+    async with opened(domains=(Domain(name="a.internal"),)) as shop:
+        answer = await request_step(shop, "update", {"domains": ["a.internal:80", f"b.internal:{port}"]})
+        assert (answer.status, len(shop.service("app").domains)) == (status, 1 if status == 409 else 2)
