@@ -21,7 +21,7 @@ from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import MOVE_LABEL, why_old_stops_first
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import abandoned_data
+from node.state.rules.kept_data import abandoned_data, without_relative_paths
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
 from node.state.service_kinds import runs_containers
@@ -130,6 +130,8 @@ class PlanEntry:
     """A note for the user on effects that are not evident from the files."""
     abandons_data: bool = False
     """Whether the upgrade is allowed to drop volumes that the old containers write to."""
+    made_read_only: str = ""
+    """The volumes of relative paths that read-only copies replace, for which the user's consent is still needed."""
     wanted: ComposeService | None = None
     """The desired service, which the steps apply; None unless the files describe it. `create` includes its links."""
     after: Collection[str] = ()
@@ -391,8 +393,22 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         planned.steps["update"] = why
     if upgrade:
         planned.steps["upgrade"] = upgrade
-        planned.abandons_data = options.abandon_data
-        planned.note = _note_on_data(planned.name, running, wanted, options)
+        if options.is_release and not (options.is_atomic or options.abandon_data):
+            planned.made_read_only = _made_read_only(running, wanted.config)
+        planned.abandons_data = options.abandon_data or bool(planned.made_read_only)
+        planned.note = _note_on_data(
+            planned.name, running, wanted, replace(options, abandon_data=planned.abandons_data)
+        )
+
+
+def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
+    """Name the volumes that a service loses, if all are relative paths that become read-only copies; else empty."""
+    old, rest = running.service.config, (new.launch, new.sidekicks, running.anonymous_volumes)
+    launches = launches_of(new.launch, new.sidekicks)
+    copies = {
+        one.target for each in launches for one in each.secrets if not any(at.volume_at(one.target) for at in launches)
+    }
+    return "" if abandoned_data(without_relative_paths(old, copies), *rest) else abandoned_data(old, *rest)
 
 
 def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:

@@ -41,7 +41,7 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import abandoned_data, write_same_data
+from node.state.rules.kept_data import abandoned_data, without_relative_paths, write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
@@ -315,15 +315,6 @@ def _added_data(row: Service, released: ReleasedService, anonymous: Collection[s
     return "" if version is None else abandoned_data(row, version.launch, version.sidekicks, anonymous)
 
 
-def _without_relative_paths(row: Service) -> Service:
-    def strip(launch: LaunchConfig) -> LaunchConfig:
-        relative = {launch.volume_at(each.target) for each in launch.secrets if each.is_from_project}
-        return replace(launch, data_volumes=tuple(each for each in launch.data_volumes if each not in relative))
-
-    sidekicks = tuple(replace(each, launch=strip(each.launch)) for each in row.sidekicks)
-    return replace(row, launch=strip(row.launch), sidekicks=sidekicks)
-
-
 def _has_old_containers(row: Service, released: ReleasedService) -> bool:
     is_open = row.state in OPEN_UPGRADE_STATES
     return is_open and row.upgrade is not None and row.upgrade.previous_stamp == released.version_stamp
@@ -336,7 +327,7 @@ def _may_have_written(view: StackView, row: Service, released: ReleasedService) 
 
 def _unmounted_paths(view: StackView, row: Service, released: ReleasedService) -> str:
     """Name the volumes that a service loses with `released`, if all are of relative paths; else empty."""
-    has_others = _added_data(_without_relative_paths(row), released)
+    has_others = _added_data(without_relative_paths(row), released)
     return _added_data(row, released) if _may_have_written(view, row, released) and not has_others else ""
 
 
@@ -350,7 +341,7 @@ def _restore_version(view: StackView, row: Service, released: ReleasedService) -
     version = version_numbered(row, released.version)
     # `abandon_data` switches off the state's whole check, so the consent is limited to relative paths here.
     anonymous = _anonymous_paths(view, row) if _added_data(row, released) else ()
-    lost = _added_data(_without_relative_paths(row), released, anonymous)
+    lost = _added_data(without_relative_paths(row), released, anonymous)
     if lost and _may_have_written(view, row, released):
         return f"would start without its data in {lost}"
     if _has_old_containers(row, released):

@@ -122,8 +122,14 @@ class Deployment:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
-    def confirm_orphans(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
-        """Ask before `plan` removes a service with data in anonymous volumes.  Raises CliError without consent."""
+    def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
+        """Ask before `plan` leaves data behind: in paths that get `:ro`, or in the anonymous volumes of orphans.
+
+        Raises CliError without consent.
+        """
+        if volumes := ", ".join(dict.fromkeys(each.made_read_only for each in plan if each.made_read_only)):
+            question = f"With `:ro`, containers see the project's files, and nothing that they wrote to {volumes}."
+            self.stack.session.confirm(clean(f"{question} Go on?"), yes=yes)
         rows = self.stack.rows([each.name for each in plan if "remove" in each.steps])
         if any(row.get("anonymousVolumes") for row in rows):
             warn_of_anonymous_volumes(self.stack.session, rows)

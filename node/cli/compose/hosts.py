@@ -203,7 +203,7 @@ def _describe(each: RelativeMount) -> str:
         return f"{each.shown} travels as a read-only copy{hint}"
     if is_folder(each.source):
         return f"{each.shown} is mounted in place: {each.source} of its host"
-    hint = "; with `:ro` its services could run on any host and upgrade without a gap"
+    hint = "; if it is only read, `:ro` lets its services run on any host and upgrade without a gap"
     has_content = each.value and each.value != MAGIC
     return f"{each.shown} is the volume {each.source}{hint if has_content and not each.declared_as else ''}"
 

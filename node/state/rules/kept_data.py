@@ -4,6 +4,9 @@ Docker does not catch this mistake: it creates an empty volume or folder for any
 """
 
 from collections.abc import Collection, Iterable, Sequence
+from typing import TypeVar
+
+from msgspec.structs import replace
 
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
 from node.state.resources.slot_volumes import inherits_volume
@@ -20,6 +23,7 @@ from node.state.units import launches_of
 
 MAX_NAMED = 5
 """Maximum number of volumes that a message lists."""
+ServiceT = TypeVar("ServiceT", bound=ServiceConfig)
 
 
 def abandoned_data(
@@ -50,6 +54,18 @@ def abandoned_data(
             )
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
     return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+
+
+def without_relative_paths(service: ServiceT, targets: Collection[str] | None = None) -> ServiceT:
+    """Return a service without the volumes of its project's relative paths, or only without those at `targets`."""
+
+    def strip(launch: LaunchConfig) -> LaunchConfig:
+        mounts = (each for each in launch.secrets if targets is None or each.target in targets)
+        relative = {launch.volume_at(each.target) for each in mounts if each.is_from_project}
+        return replace(launch, data_volumes=tuple(each for each in launch.data_volumes if each not in relative))
+
+    sidekicks = tuple(replace(each, launch=strip(each.launch)) for each in service.sidekicks)
+    return replace(service, launch=strip(service.launch), sidekicks=sidekicks)
 
 
 def check_successor(old: Service, new: Service) -> None:

@@ -339,3 +339,15 @@ def test_folder_of_another_stack_is_not_taken_for_a_checkout_of_the_whole_projec
         project(*mounts)
         said = lines(compose(line))
     assert "/srv/db" not in str(said)
+
+
+def test_consent_to_a_read_only_copy_gives_up_no_other_data(compose: Compose, served: Served) -> None:
+    put({"a.conf": "1"})
+    project("./a.conf:/a.conf", "./pg:/pg")
+    lines(compose("up -d"))
+    project("./a.conf:/a.conf:ro", "./typo:/pg")
+    assert "would start without its data" in compose("up -d -y").err
+    project("./a.conf:/a.conf:ro", "./pg:/pg")
+    assert "nothing that they wrote to shop_a.conf." in compose("up -d").err
+    lines(compose("up -d -y"))
+    assert shape(served) == "volume file project-folder"
