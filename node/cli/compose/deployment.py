@@ -177,7 +177,17 @@ class Deployment:
         for each in plan:
             self._warn_of_reruns(each)
             self._warn_of_unfinished_job(each)
+        self._report_crashes([name for name in others if name in names], has_released=release is not None)
         self.report.info(describe_release(row, release) if release else f"stack {stack.name} is up to date")
+
+    def _report_crashes(self, unchanged: Sequence[str], *, has_released: bool) -> None:
+        """Raise CliError if an unchanged service is between two crashes; only warn if a release may have mended it."""
+        session, ids = self.stack.session, {row["id"] for row in self.stack.rows(unchanged)}
+        problems = session.client.list(f"{session.scope}/problems") if ids else ()
+        for each in (each for each in problems if each["subjectId"] in ids and each["kind"] == "service-crashing"):
+            if not has_released:
+                raise CliError(clean(each["what"]), try_=clean(each["advice"] or ""))
+            self.report.warn(each["what"])
 
     def _release_body(self, plan: Sequence[PlanEntry], chosen: Collection[str] | None) -> Json:
         with self.stack.recording() as steps:
