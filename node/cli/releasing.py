@@ -1,5 +1,6 @@
 """Starts releases of a stack and follows them.  The cluster carries a release out, also if the command ends."""
 
+import re
 import uuid
 from typing import Any
 
@@ -54,6 +55,8 @@ def follow_release(session: ApiSession, stack: Json, key: str) -> Json:
         outcome = "was superseded" if release["state"] == "superseded" else "has failed"
         what = f"release {release['number']} of {name} {outcome}"
         advice = f"remove the cause and deploy again; `node stack releases {name}` shows the history"
+        if re.search(r"; rolled back to release \d{1,9}, but ", release["message"] or ""):
+            advice += f", and `node stack rollback {name}` offers to take back the rest"
         raise CliError(what, clean(release["message"]), advice, log=tuple(map(clean, release["log"] or ())))
     if release["message"]:
         session.note(f"warning: {clean(release['message'])}")

@@ -107,7 +107,7 @@ class Deployment:
             return
         self._apply_networks(plan)
         before_start()
-        self.report.info(f"Project [{self.stack.name}]: Starting project")
+        self.report.legacy(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
         self._run([self._removal_job(each.name) for each in plan if "remove" in each.steps])
         chosen = {each.name for each in services} if no_deps else None
@@ -120,7 +120,7 @@ class Deployment:
             raise
         for each in services:
             self._warn_of_reruns(each)
-        self.report.info(f"Project [{self.stack.name}]: Project started")
+        self.report.legacy(f"Project [{self.stack.name}]: Project started")
 
     def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
         """Ask before `plan` leaves data behind: in paths that get `:ro`, or in the anonymous volumes of orphans.
@@ -150,8 +150,7 @@ class Deployment:
         """
         stack, session = self.stack, self.stack.session
         self._warn(plan)
-        for name in (each.name for each in plan if each.kind == "secret" and each.steps and each.name in stack.secrets):
-            self.report.warn(f"{name} has a `name` of its own, so it is overwritten, and no rollback restores it")
+        self._warn_of_unreleased(plan)
         held = any(row.get("domains") for row in stack.services.values())
         self._create([_without_domains(each) for each in plan] if held else plan, self.report.debug)
         plan = [_after_creation(each, lacks_domains=held) for each in plan if each.kind != "secret"]
@@ -179,6 +178,15 @@ class Deployment:
             self._warn_of_unfinished_job(each)
         self._report_crashes([name for name in others if name in names], has_released=release is not None)
         self.report.info(describe_release(row, release) if release else f"stack {stack.name} is up to date")
+
+    def _warn_of_unreleased(self, plan: Sequence[PlanEntry]) -> None:
+        """Warn of what the stack has outside the release: secrets that others may share, and orphans."""
+        stack = self.stack
+        for name in (each.name for each in plan if each.kind == "secret" and each.steps and each.name in stack.secrets):
+            self.report.warn(f"{name} has a `name` of its own, so it is overwritten, and no rollback restores it")
+        known = {name.lower() for name in (*self.project.names.values(), *(each.name for each in plan))}
+        if orphans := [row["name"] for key, row in stack.services.items() if key not in known]:
+            self.report.warn(f"Found orphan services ({', '.join(orphans)}): --remove-orphans removes them")
 
     def _report_crashes(self, unchanged: Sequence[str], *, has_released: bool) -> None:
         """Raise CliError if an unchanged service is between two crashes; only warn if a release may have mended it."""
@@ -273,7 +281,8 @@ class Deployment:
 
     def _create(self, plan: Sequence[PlanEntry], say: Callable[[str], None]) -> None:
         """Make the secrets and services that are missing, and then all links and rules: those may form a cycle."""
-        say(f"Project [{self.stack.name}]: Creating project")
+        headline = self.report.debug if self.report.is_plain else say
+        headline(f"Project [{self.stack.name}]: Creating project")
         try:
             for each in plan:
                 with errors_about(each.kind, each.name):
@@ -289,7 +298,7 @@ class Deployment:
                     self._connect(each.name, each.wanted)
         except KeyboardInterrupt:
             raise Interrupted("some services may be created, and are not started", try_="run this again") from None
-        say(f"Project [{self.stack.name}]: Project created")
+        headline(f"Project [{self.stack.name}]: Project created")
 
     def _connect(self, name: str, wanted: ComposeService) -> None:
         with errors_about("service", name):
@@ -490,13 +499,15 @@ class Deployment:
         self.report.info(self._event(name, done))
 
     def _event(self, name: str, what: str) -> str:
-        """Format a log line, prefixed with the number of started services and the total."""
+        """Format a line of progress; in rancher-compose's style, with the number of started services and the total."""
+        if self.report.is_plain:
+            return f" Service {name}  {what.replace('Delet', 'Remov')}"
         return f"[{self._done}/{len(self.project.services) + len(self.project.placeholders)}] [{name}]: {what}"
 
     def _run_project(self, doing: str, done: str, jobs: Sequence[Job]) -> None:
-        self.report.info(f"Project [{self.stack.name}]: {doing} project")
+        self.report.legacy(f"Project [{self.stack.name}]: {doing} project")
         self._run(jobs)
-        self.report.info(f"Project [{self.stack.name}]: Project {done}")
+        self.report.legacy(f"Project [{self.stack.name}]: Project {done}")
 
     def _run(self, jobs: Sequence[Job]) -> None:
         if jobs:

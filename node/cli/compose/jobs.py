@@ -204,7 +204,8 @@ def _waits_for_others(stack: RemoteStack, job: Job) -> bool:
 
 def _advice(stack: RemoteStack, job: Job, jobs: Sequence[Job]) -> str:
     is_upgrade = "rollback" in (stack.find(job.name) or {}).get("actions", ())
-    way = "fix the file and run `up -d --upgrade`" + (", or roll back with `up -d --rollback`" if is_upgrade else "")
+    again = "up -d" if (stack.row or {}).get("release") else "up -d --upgrade"
+    way = f"fix the file and run `{again}`" + (", or roll back with `up -d --rollback`" if is_upgrade else "")
     return f"see `node history {stack.name}/{job.name}`; {way}{_not_begun(jobs)}"
 
 

@@ -44,6 +44,11 @@ class Report:
         """Print an informational line."""
         self._line("INFO", text)
 
+    def legacy(self, text: str) -> None:
+        """Print a line of rancher-compose for which Docker Compose has no counterpart, unless the style is plain."""
+        if not self.is_plain:
+            self.info(text)
+
     def warn(self, text: str) -> None:
         """Print a warning."""
         self._line("WARN", text)

@@ -34,7 +34,7 @@ def test_down_removes_services_and_up_returns_to_the_host_of_their_volumes(compo
     lines(compose("up -d --on h3"))
     said = compose("down").err
     assert (states(served), "--on h3" in said) == ({}, True)
-    assert said.index("[web]: Stopped") < said.index("[my-db]: Stopping")
+    assert said.index("Service web  Stopped") < said.index("Service my-db  Stopping")
     lines(compose("up -d"))
     assert {row["hostId"] for row in compose("ps --json").json} == {"1h3"}
 

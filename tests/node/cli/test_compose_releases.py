@@ -142,3 +142,12 @@ def test_orphan_with_data_in_an_anonymous_volume_is_removed_only_with_consent(co
     refused = compose("up -d --remove-orphans")
     assert (refused.code, "web has data in /pg" in refused.err, states(served)) == (1, True, {"web": "active"})
     assert "Removing service web" in compose("up -d --remove-orphans -y").err
+
+
+def test_up_warns_of_orphans_and_down_prints_as_docker_compose(compose: Compose) -> None:
+    deploy(compose, "image: a")
+    write("services: {new: {image: a}}")
+    assert "Found orphan services (web)" in compose("up -d").err
+    assert lines(compose("down")) == [
+        f" Service new  {each}" for each in ("Stopping", "Stopped", "Removing", "Removed")
+    ]
