@@ -64,3 +64,22 @@ def test_no_order_fails_and_back_means_what_served_last(world: ShopWorld) -> Non
     states = [each["state"] for each in json.loads(node(world, "stack releases shop --json").stdout)]
     assert states == ["succeeded", "succeeded", "failed", "succeeded"]
     eventually(lambda: not world.problems(), "the problem list empties")
+
+
+@pytest.mark.tier(4)
+def test_up_fails_for_a_wrong_port_and_between_two_crashes(world: ShopWorld) -> None:
+    def up(domains: str, status: int, script: str = "exec httpd -f") -> str:
+        web = {"image": "busybox", "command": ["sh", "-c", f"httpd -p 81; {script}"], "stop_grace_period": "1s"}
+        services = {"web": {**web, "x-corral": {"domains": domains.split()}}}
+        (world.project / "small.yaml").write_text(json.dumps({"services": services}))
+        return node(world, "compose -p small -f small.yaml up -d", status).stderr
+
+    world.write_release("good")
+    up("a.internal:80", 0)
+    for wrong in ("a.internal:82", "a.internal:80 b.internal:82"):
+        assert "refuses connections to port 82" in up(wrong, 1)
+    for script in ("exec httpd -f", "exec httpd -f -v"):
+        up("a.internal:80 b.internal:81", 0, script)
+    up("", 0, crashes := "sleep 15; exit 1")
+    eventually(lambda: any("is crashing" in each["what"] for each in world.problems()), "it restarts", timeout=90)
+    assert "is crashing" in up("", 1, crashes)

@@ -301,5 +301,7 @@ class World:
             for machine in (self.machines[each - 1] for each in ring.observers_of(row)):
                 answers = machine.trouble != "blind" and (one.uuid, one.started) not in self.sick
                 if machine.trouble not in AWAY and health_now(row).verdicts.get(str(machine.id)) != answers:
-                    verdict = HealthVerdict(container_id=row.id, starts=row.seen.starts, is_healthy=answers)
+                    verdict = HealthVerdict(
+                        container_id=row.id, starts=row.seen.starts, is_healthy=answers, ready_port=row.ready_port
+                    )
                     self.ask(ReportHealth(node=node_id(machine.id), verdicts=(verdict,)))

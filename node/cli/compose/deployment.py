@@ -192,7 +192,7 @@ class Deployment:
         """Raise CliError if an unchanged service is between two crashes; only warn if a release may have mended it."""
         session, ids = self.stack.session, {row["id"] for row in self.stack.rows(unchanged)}
         problems = session.client.list(f"{session.scope}/problems") if ids else ()
-        for each in (each for each in problems if each["subjectId"] in ids and each["kind"] == "service-crashing"):
+        for each in (each for each in problems if each["subjectId"] in ids and " is crashing" in each["what"]):
             if not has_released:
                 raise CliError(clean(each["what"]), try_=clean(each["advice"] or ""))
             self.report.warn(each["what"])
