@@ -209,7 +209,7 @@ def describe_delivery(mount: SecretMount, secret: Path, root: Path, conflict: st
     if conflict:
         what = "it, or has it open" if mount.kind == "project-file" else ascii(conflict[-80:])
         return f"{NOT_UPDATED}{mount.target}: a container has written {what}"
-    is_empty = mount.kind == "project-folder" and secret.read_bytes() in (b"", MAGIC)
+    is_empty = mount.kind == "project-folder" and secret.stat().st_size <= len(MAGIC)
     has_leftovers = is_empty and any(each.is_regular for each in read_record(root).files.values())
     return f"{FILES_KEPT}{mount.target}" if has_leftovers else ""
 

@@ -182,8 +182,8 @@ async def test_upgrade_by_hand_ends_a_release_and_is_not_undone(autojump_clock: 
         assert shop.runs("app", 7)
 
 
-def report_open(shop: Shop, port: int) -> None:
-    for row in shop.running("app"):
+def report_open(shop: Shop, port: int, image: str = "app") -> None:
+    for row in shop.running(image):
         verdict = c.HealthVerdict(container_id=row.id, starts=1, is_healthy=True, ready_port=port)
         shop.replica.apply(c.ReportHealth(node=node_id(1), verdicts=(verdict,)))
 
@@ -337,8 +337,7 @@ async def fail_to_rename(shop: Shop, number: int, old: str = DATA[0], new: str =
     handover = c.UpdateService(id=1, domains=()), c.UpdateService(id=start.id, domains=domains)
     begin(shop, *handover, start, upgrade(shop, "app", BROKEN), retired=(1,))
     await trio.sleep(5)
-    verdicts = (c.HealthVerdict(container_id=row.id, starts=1, is_healthy=True) for row in shop.running("pg"))
-    shop.replica.apply(c.ReportHealth(node=node_id(1), verdicts=tuple(verdicts)))
+    report_open(shop, 80, "pg")
     return await outcome(shop)
 
 
