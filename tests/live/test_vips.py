@@ -56,10 +56,17 @@ class Scene:
         daemon = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
         self._daemon = self._stack.enter_context(daemon)
 
-    def forward(self, targets: dict[str, list[str]], *, is_current: bool = True, is_later: bool = False) -> None:
+    def forward(
+        self,
+        targets: dict[str, list[str]],
+        *,
+        is_current: bool = True,
+        is_later: bool = False,
+        gone: tuple[str, ...] = (),
+    ) -> None:
         assert self._daemon.stdin
         assert self._daemon.stdout
-        self._daemon.stdin.write(json.dumps([targets, is_current, is_later]) + "\n")
+        self._daemon.stdin.write(json.dumps([targets, is_current, is_later, gone]) + "\n")
         assert self._daemon.stdout.readline() == "''\n"
 
     def connect(self, kind: int, space: Space | None = None, vip: str = VIP) -> socket.socket:
@@ -173,3 +180,15 @@ def test_kernel_takes_as_many_addresses_as_an_environment_may_have(scene: Scene)
     scene.forward(many)
     scene.forward(many | {VIP: [FAR]}, is_later=True)
     assert scene.who(scene.connect(TCP)) == FAR
+
+
+@pytest.mark.parametrize("successors", [[NEAR], []])
+def test_waiting_clients_of_an_abandoned_target_are_reset_and_no_others(scene: Scene, successors: list[str]) -> None:
+    scene.forward({VIP: [FAR], OTHER: [NEAR]})
+    *waiting, other = flows = scene.connect(TCP), scene.connect(TCP, scene.host), scene.connect(TCP, vip=OTHER)
+    assert [*map(scene.who, flows)] == [FAR, FAR, NEAR]
+    scene.forward({VIP: successors, OTHER: []}, is_later=True, gone=(FAR,))
+    for each in waiting:
+        with pytest.raises(ConnectionResetError):
+            each.recv(1)
+    assert scene.who(other) == NEAR

@@ -9,6 +9,7 @@ yet.
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import inf
 from typing import Literal, Protocol
 
@@ -24,6 +25,7 @@ from node.network.names.resolvers import HostResolvers
 from node.parts import Part
 from node.plan.host.names import Forward, NameRenderer, bridge_clients
 from node.plan.host.overlay_model import TUNNELS
+from node.plan.host.vip_rules import pick_abandoned
 from node.runtime.wakeup import Wakeup
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 from node.state.traffic.vips import VIP_NETWORK
@@ -67,6 +69,8 @@ class Forwarder(Protocol):
     problem: str
 
     async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None: ...
+
+    async def reset_abandoned(self, pick: Callable[[Collection[str]], set[str]]) -> None: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -273,6 +277,8 @@ class ZoneFeeder:
         if self.forwarder is not None:
             tunnel = TUNNELS[self.consensus.state.cluster.overlay_mode]
             await self.forwarder.apply(forwards, tunnel, is_current=is_current)
+            if is_current:
+                await self.forwarder.reset_abandoned(partial(pick_abandoned, self.consensus.state))
             self._problem.note_forwarding(self.forwarder.problem, trio.current_time())
 
     async def _find_lost(self) -> frozenset[NodeId]:

@@ -5,7 +5,7 @@ All of it stays while the daemon is down.  A host whose environment has no stabl
 
 import logging
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from math import inf
 
@@ -47,6 +47,9 @@ class VipForwarder:
         """What the kernel has; None if that is unknown."""
         self._checked_at = -inf
         self._seen_links: set[int] = set()
+        self._former_targets: set[str] = set()
+        """The addresses that are targets no more, but still had open connections when they left."""
+        self._reset_at = -inf
 
     async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None:
         """Load `forwards` into the kernel. A failure is stored in `problem`, and the next call retries.
@@ -69,6 +72,18 @@ class VipForwarder:
         else:
             self.problem = ""
 
+    async def reset_abandoned(self, pick: Callable[[Collection[str]], set[str]]) -> None:
+        """Reset the connections to former targets that will never answer, which `pick` selects in a worker thread."""
+        if not self._former_targets or trio.current_time() < self._reset_at + DRIFT_CHECK_INTERVAL:
+            return
+        self._reset_at = trio.current_time()
+        try:
+            if abandoned := await trio.to_thread.run_sync(pick, self._former_targets):
+                await trio.to_thread.run_sync(conntrack.reset_connections, abandoned)
+                self._former_targets -= abandoned
+        except OSError as error:
+            log.warning("connections to containers that are gone cannot be reset: %s", error)
+
     def _apply(self, forwards: Mapping[str, Forward], tunnel: str, is_check: bool, is_current: bool) -> None:
         old = self._loaded
         new = old if old is not None and forwards is self._given else dict(forwards.values())
@@ -85,7 +100,9 @@ class VipForwarder:
         if new:
             self._open_hairpins()
         if new != old and (old is None or has_stale_flows(old, new)):
-            conntrack.delete_flows(lambda vip, to: is_in_network(vip, VIP_NETWORK) and to not in new.get(vip, ()))
+            self._former_targets = conntrack.delete_flows(
+                lambda vip, to: is_in_network(vip, VIP_NETWORK) and to not in new.get(vip, ())
+            )
         if (new and is_check) or (new != old and not (old and new)):
             _set_route(tunnel, is_wanted=bool(new))
         self._given, self._loaded = forwards, new

@@ -5,8 +5,10 @@ chains of the VIPs that changed. Packets for a VIP without containers are routed
 rejected there. The overlay's firewall rules are in a separate table, which is only replaced as a whole.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
+from node.model import State
+from node.plan.host.overlay_model import is_in_network
 from node.plan.host.overlay_rules import VIP_TABLE, digest
 from node.state.traffic.vips import VIP_NETWORK
 
@@ -72,3 +74,13 @@ def _round_robin_rules(addresses: tuple[str, ...]) -> Iterator[str]:
 def has_stale_flows(old: Targets, new: Targets) -> bool:
     """Whether a change removes a target, so that conntrack entries may still point to it."""
     return any(not {*addresses} <= {*new.get(vip, ())} for vip, addresses in old.items())
+
+
+def pick_abandoned(state: State, addresses: Collection[str]) -> set[str]:
+    """Return those overlay addresses whose containers are gone, or were given up on a host that is down.
+
+    Such a container closes no connection. One that waits for its host to return may still continue them.
+    """
+    rows = (row for row in state.containers.values() if row.address in addresses and row.removed is None)
+    alive = {row.address for row in rows if row.desired == "running" or state.hosts[row.host_id or 0].up}
+    return {each for each in addresses if each not in alive and is_in_network(each, state.cluster.overlay_network)}

@@ -81,6 +81,9 @@ class FakeForwarder:
         await trio.lowlevel.checkpoint()
         self.calls.append((is_current, len(self.server.zones)))
 
+    async def reset_abandoned(self, pick: object) -> None:
+        await trio.lowlevel.checkpoint()
+
 
 @asynccontextmanager
 async def publishing(
