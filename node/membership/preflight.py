@@ -352,7 +352,8 @@ def check_path_mtu(me: str, other: str, found: int | None, wanted: int) -> Findi
         advice = f"raise the MTU of the network between them to {MIN_PATH_MTU} or more"
         return Finding(_PATH_MTU, "fail", f"{me} → {other} carries {carried}", advice)
     if found < wanted:
-        return Finding(_PATH_MTU, "warn", f"{me} → {other} carries {found} bytes, its interface {wanted}")
+        advice = f"waiting a minute, in which the overlay adapts; if large replies hang, give the interface MTU {found}"
+        return Finding(_PATH_MTU, "warn", f"{me} → {other} carries {found} bytes, its interface {wanted}", advice)
     return Finding(_PATH_MTU, "ok", f"{found} bytes")
 
 

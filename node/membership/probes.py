@@ -126,7 +126,7 @@ async def probe_path_mtu(address: str, port: int, key: bytes, *, mtu: int, timeo
     sizes = sorted({mtu, *(step for step in MTU_STEPS if step < mtu)}, reverse=True)
     best = 0
     with _socket(address, socket.SOCK_DGRAM) as sock:
-        _forbid_fragments(sock)
+        forbid_fragments(sock)
         await sock.connect((address, port))
         for attempt in range(TRIES):
             await _send_sizes(sock, key, attempt, [size - overhead for size in sizes if size > best])
@@ -170,8 +170,8 @@ def _socket(address: str, kind: int) -> trio.socket.SocketType:
     return trio.socket.socket(socket.AF_INET6 if ip_address(address).version == 6 else socket.AF_INET, kind)
 
 
-def _forbid_fragments(sock: trio.socket.SocketType) -> None:
-    # PROBE: set DF and ignore the kernel's cached path MTU, since that is what we measure.
+def forbid_fragments(sock: trio.socket.SocketType) -> None:
+    """Make a socket set the DF flag and ignore the path MTU that the kernel knows, in order to measure it."""
     if sock.family == socket.AF_INET6:
         sock.setsockopt(socket.IPPROTO_IPV6, _IPV6_MTU_DISCOVER, _PMTUDISC_PROBE)
     else:

@@ -21,6 +21,7 @@ from node.capabilities.monitoring.plan.examination import TUNNEL
 from node.consensus.driver import Consensus, Transport
 from node.membership.host_support import check_capabilities
 from node.membership.preflight import (
+    MIN_PATH_MTU,
     ProbeTarget,
     ask_docker,
     check_certificate,
@@ -37,6 +38,8 @@ from node.peers.rpc import EMPTY, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.engine_health import explain_engine, hosts_without_engine
 from node.plan.host import firewall_advice
 from node.plan.host.firewall_advice import advise_ports
+from node.plan.host.overlay import OVERHEAD
+from node.plan.host.overlay_model import gateway_of
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.ports import Engine
 from node.runtime.logs import describe_error
@@ -305,7 +308,12 @@ class Doctor:
         member = self.consensus.members.get(host.node)
         address, port = (member.address, member.peer_port) if member else (host.address, host.peer_port)
         overlay_port = host.overlay_port if self.overlay_is_probed else None
-        return ProbeTarget(host.name, address, port, overlay_port)
+        target = ProbeTarget(host.name, address, port, overlay_port)
+        # The path has to carry only what the overlay sends.
+        if self.overlay_loop and host.subnet and (sent := self.overlay_loop.path_mtus.get(gateway_of(host.subnet))):
+            needed = sent + OVERHEAD[self.consensus.state.cluster.overlay_mode]
+            return msgspec.structs.replace(target, mtu=max(MIN_PATH_MTU, needed))
+        return target
 
     def _key(self, nonce: bytes) -> bytes:
         return derive_probe_key(ring_of(self.identity(), self.consensus.state.cluster.key_rotation).first, nonce)

@@ -83,6 +83,7 @@ def read_routes(netlink: IPRoute, links: dict[int, Interface]) -> Iterator[Route
             link=link.name if link and message["type"] != RTN_UNREACHABLE else None,
             proto=message["proto"],
             metric=message.get_attr("RTA_PRIORITY") or 0,
+            mtu=message.get_nested("RTA_METRICS", "RTAX_MTU") or 0,
         )
 
 
@@ -171,6 +172,8 @@ def _route_fields(netlink: IPRoute, route: Route) -> dict[str, object]:
     fields: dict[str, object] = {"dst": route.dst, "proto": route.proto}
     if route.metric:
         fields["priority"] = route.metric
+    if route.mtu:
+        fields["metrics"] = {"mtu": route.mtu}
     if route.link is None:
         return {**fields, "type": route.kind}
     fields["oif"] = index_of(netlink, route.link)

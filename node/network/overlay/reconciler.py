@@ -6,13 +6,14 @@ keeps working while the daemon is down.
 
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 import trio
 
 from node.consensus.driver import Consensus
 from node.model import Host, State, host_of_node
+from node.network.overlay.path_mtu import measure_paths
 from node.parts import Part
 from node.plan.host.overlay_model import OverlayReport, gateway_of
 from node.plan.host.peers import render_overlay
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 MAX_ROUND_INTERVAL = 60.0
 """Longest time between two checks of the overlay, in seconds."""
 RETRY_AFTER = 2.0
+MEASURE_INTERVAL = 30.0
+"""Seconds between two measurements of the paths to the other hosts."""
 REMOVE_ROUNDS = 5
 """How many times `OverlayLoop.remove` tries to remove the Docker network."""
 ATTEMPT_TIMEOUT = 30.0
@@ -64,6 +67,10 @@ class OverlayLoop:
     report: OverlayReport | None = None
     problem: str | None = None
     """Why the overlay is incomplete, for `node status` and `node doctor`."""
+    path_mtus: dict[str, int] = field(default_factory=dict)
+    """The size of the largest packet that reaches each peer through the tunnel, by the peer's overlay address."""
+    _gateways: frozenset[str] = frozenset()
+    _new_peers: Wakeup = field(default_factory=Wakeup)
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
     _ended: trio.Event = field(default_factory=trio.Event)
@@ -84,6 +91,7 @@ class OverlayLoop:
             with self._loop:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._watch)
+                    nursery.start_soon(self._measure)
                     task_status.started()
                     while not self._is_ending:
                         wait = MAX_ROUND_INTERVAL if await self._attempt(self._apply) else RETRY_AFTER
@@ -138,6 +146,18 @@ class OverlayLoop:
                 log.exception("watching the overlay failed")
             await trio.sleep(RETRY_AFTER)
 
+    async def _measure(self) -> None:
+        while True:
+            await self._new_peers.wait(at_most=MEASURE_INTERVAL, debounce=RETRY_AFTER)
+            _, mtu = self.facts()
+            found = await measure_paths(self._gateways, mtu) if mtu else {}
+            for gateway, size in found.items():
+                if size != self.path_mtus.get(gateway, mtu):
+                    log.info("the path MTU to %s is %d, that of the tunnel %d", gateway, size, mtu)
+            if found != self.path_mtus:
+                self.path_mtus = found
+                self.wakeup.set()
+
     async def _attempt(self, step: Callable[[], Awaitable[None]]) -> bool:
         """Carry out `step`; keep an error of the host or the engine as `problem`, and return whether it worked."""
         try:
@@ -157,7 +177,8 @@ class OverlayLoop:
         if host is None or not host.subnet:
             return
         config = render_overlay(state, host, self.private_key, self.address(), address_is_own=self.address_is_own)
-        report = await self.overlay.apply(config)
+        peers = tuple(replace(each, path_mtu=self.path_mtus.get(each.gateway)) for each in config.peers)
+        report = await self.overlay.apply(config := replace(config, peers=peers))
         if report.mtu is not None:
             # Docker creates the bridge, with the tunnel's MTU; then the rest of the plan can follow.
             await self.engine.ensure_network(_network_of(state, host, report.mtu))
@@ -165,6 +186,9 @@ class OverlayLoop:
         before, self.report = self.facts(), report
         if self.facts() != before:
             self.on_news()
+        if (gateways := frozenset(each.gateway for each in peers)) != self._gateways:
+            self._gateways = gateways
+            self._new_peers.set()
         if report.failures:
             raise IncompleteOverlayError("; ".join(report.failures))
         self.problem = None

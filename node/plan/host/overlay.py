@@ -132,8 +132,6 @@ def plan_overlay(
 
 def tunnel_mtu(config: OverlayConfig, facts: NetworkFacts) -> int:
     """Return the MTU that tunnel, bridge and containers are to have."""
-    if config.mtu is not None:
-        return config.mtu
     underlay = _underlay(config, facts)
     if underlay is not None:
         # Clouds have jumbo frames inside, but not on the way through a public address.
@@ -315,10 +313,15 @@ def _is_our_address(address: InterfaceAddress, config: OverlayConfig) -> bool:
     return address.link == config.tunnel or is_resolver or address.label.endswith(LABEL_SUFFIX)
 
 
-def _wanted_routes(config: OverlayConfig) -> list[Route]:
-    """Return the routes to the peers, and an `unreachable` route that keeps the rest off the default route."""
-    has_gateways = config.mode == "vxlan"
-    ways = [Route(peer.subnet, via=peer.gateway if has_gateways else None, link=config.tunnel) for peer in config.peers]
+def _wanted_routes(config: OverlayConfig, facts: NetworkFacts) -> list[Route]:
+    """Return the routes to the peers, and an `unreachable` route that keeps the rest off the default route.
+
+    A narrow path limits its route, and not the links: that takes effect for running containers, and spares other peers.
+    """
+    ways, link_mtu, limits = [], tunnel_mtu(config, facts), {route.dst: route.mtu for route in facts.routes}
+    for peer in config.peers:
+        mtu, via = peer.path_mtu or limits.get(peer.subnet, 0), peer.gateway if config.mode == "vxlan" else None
+        ways.append(Route(peer.subnet, via=via, link=config.tunnel, mtu=mtu if mtu < link_mtu else 0))
     return [Route(config.network, "unreachable"), *ways]
 
 
@@ -326,7 +329,7 @@ def _plan_routes(config: OverlayConfig, facts: NetworkFacts) -> tuple[list[Actio
     actions: list[Action] = []
     warnings = []
     actual = {route.dst: route for route in facts.routes if route.metric == 0}
-    wanted = {route.dst: route for route in _wanted_routes(config)}
+    wanted = {route.dst: route for route in _wanted_routes(config, facts)}
     for dst, route in wanted.items():
         old = actual.get(dst)
         if old is None:

@@ -96,6 +96,8 @@ class Peer:
     port: int
     public_key: bytes = b""
     """X25519, raw; unused by VXLAN."""
+    path_mtu: int | None = None
+    """The largest packet that reaches it through the tunnel.  While that is unknown, its route keeps its MTU."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,8 +114,6 @@ class OverlayConfig:
     private_key: bytes = field(default=b"", repr=False)
     """X25519, raw; unused by VXLAN."""
     peers: tuple[Peer, ...] = ()
-    mtu: int | None = None
-    """The tunnel's MTU. If None, it is derived from the interface that has the underlay address."""
     dns_address: str = NAMESERVER_ADDRESS
     bridge: str = "corral0"
     tunnel: str = ""
@@ -197,6 +197,8 @@ class Route:
     link: str | None = None
     proto: int = ROUTE_PROTOCOL
     metric: int = 0
+    mtu: int = 0
+    """The MTU of the path, if that is less than the link's; else 0."""
 
 
 class Neighbour(msgspec.Struct, frozen=True):

@@ -292,7 +292,6 @@ def test_absent_bridge_is_a_warning_and_the_tunnel_comes_up_all_the_same() -> No
 def test_mtu_leaves_room_for_what_wraps_a_packet(mode: Mode, underlay: int, expected: int) -> None:
     facts = NetworkFacts((Interface("eth0", "", underlay, True),), (InterfaceAddress("eth0", "192.0.2.1", 24),))
     assert tunnel_mtu(make_config(mode), facts) == expected
-    assert tunnel_mtu(replace(make_config(mode), mtu=1300), facts) == 1300
 
 
 def test_mtu_stays_while_the_underlay_address_is_away() -> None:
