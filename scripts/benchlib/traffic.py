@@ -75,6 +75,9 @@ class Traffic:
 def traffic(url: str, network: Path) -> Iterator[Traffic]:
     """Send requests from a network namespace while the block runs; half of the clients connect anew for each."""
     found = Traffic()
+    # Otherwise ports in TIME_WAIT can run out, and a client of wrk ends for good when `connect` finds none.
+    reuse_ports = "echo 1 > /proc/sys/net/ipv4/tcp_tw_reuse"
+    subprocess.run(["nsenter", f"--net={network}", "sh", "-c", reuse_ports], check=True)
     # With TLS only one does: wrk spins during a handshake, and more of them take the processor from all others.
     anew = 1 if url.startswith("https:") else CONNECTIONS // 2
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
