@@ -184,6 +184,7 @@ def test_kernel_takes_as_many_addresses_as_an_environment_may_have(scene: Scene)
 
 @pytest.mark.parametrize("successors", [[NEAR], []])
 def test_waiting_clients_of_an_abandoned_target_are_reset_and_no_others(scene: Scene, successors: list[str]) -> None:
+    scene.host.run("iptables", "-A", "INPUT", "-i", "lo", "-j", "ACCEPT")
     scene.forward({VIP: [FAR], OTHER: [NEAR]})
     *waiting, other = flows = scene.connect(TCP), scene.connect(TCP, scene.host), scene.connect(TCP, vip=OTHER)
     assert [*map(scene.who, flows)] == [FAR, FAR, NEAR]

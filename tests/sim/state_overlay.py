@@ -81,7 +81,7 @@ class Overlays:
 
     def _plan(self, seat: Seat, now: float) -> OverlayPlan:
         config = _config(seat)
-        wanted = None if config is None else replace(config, mtu=self._mtu)
+        wanted = config and replace(config, peers=tuple(replace(each, path_mtu=self._mtu) for each in config.peers))
         return plan_overlay(wanted, self._kernels[seat.node].facts, {}, now)
 
     def _damage(self, kernel: OverlayHost) -> None:

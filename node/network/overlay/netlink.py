@@ -74,7 +74,7 @@ def read_addresses(netlink: IPRoute, links: dict[int, Interface]) -> Iterator[In
 def read_routes(netlink: IPRoute, links: dict[int, Interface]) -> Iterator[Route]:
     """Return the IPv4 routes of the main table; of a multipath route, the first path."""
     for message in netlink.get_routes(family=socket.AF_INET, table=MAIN_TABLE):
-        out = message.get_attr("RTA_OIF")
+        out, metrics = message.get_attr("RTA_OIF"), message.get_attr("RTA_METRICS")
         link = links.get(out) if out else None
         yield Route(
             dst=f"{message.get_attr('RTA_DST') or '0.0.0.0'}/{message['dst_len']}",
@@ -83,7 +83,7 @@ def read_routes(netlink: IPRoute, links: dict[int, Interface]) -> Iterator[Route
             link=link.name if link and message["type"] != RTN_UNREACHABLE else None,
             proto=message["proto"],
             metric=message.get_attr("RTA_PRIORITY") or 0,
-            mtu=message.get_nested("RTA_METRICS", "RTAX_MTU") or 0,
+            mtu=(metrics and metrics.get_attr("RTAX_MTU")) or 0,
         )
 
 

@@ -16,7 +16,7 @@ def _checksum(packet: bytes) -> bytes:
 
 
 def echo_request(nonce: bytes, size_bytes: int) -> bytes:
-    """Return the ICMP part of an IP packet of that size.  `nonce` begins at its identifier, and comes back in replies."""
+    """Return the ICMP part of an IP packet of that size.  `nonce` begins at its identifier, and is echoed."""
     head, body = bytes((ECHO_REQUEST, 0)), nonce.ljust(size_bytes - IP_HEADER_BYTES - 4, b"\0")
     return head + _checksum(head + body) + body
 

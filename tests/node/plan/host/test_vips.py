@@ -1,5 +1,6 @@
 """What clients get for the names of services with stable addresses, and where those lead."""
 
+from msgspec.structs import replace
 from random import Random
 
 import pytest
@@ -9,7 +10,7 @@ from dns.zone import Aname, make_zone
 from node.commands import DeactivateService, SetServiceLinks, UpdateService, UpgradeService
 from node.model import State, WantedLink
 from node.plan.host.names import NameRenderer
-from node.plan.host.vip_rules import has_stale_flows, render_change
+from node.plan.host.vip_rules import has_stale_flows, pick_abandoned, render_change
 from node.state.service_kinds import NO_LAUNCH
 from tests.fakes.states import carried_out, done, launch, node_id, with_service
 from tests.node.plan.host.test_name_renderer import followed
@@ -98,3 +99,13 @@ def test_only_a_lost_target_leaves_stale_flows() -> None:
     assert not has_stale_flows({VIP: ("a",)}, {VIP: ("a", "b")})
     assert has_stale_flows({VIP: ("a", "b")}, {VIP: ("b",)})
     assert has_stale_flows({VIP: ("a",)}, {})
+
+
+@pytest.mark.parametrize("is_up", [False, True])
+@pytest.mark.parametrize("desired", ["running", "removed"])
+def test_connections_are_given_up_only_with_their_container_on_a_dead_host(is_up: bool, desired: str) -> None:
+    state = two_services()
+    row = replace(next(each for each in state.containers.values() if each.address == WEB[0]), desired=desired)
+    state = replace(state, containers={row.id: row}, hosts={1: replace(state.hosts[1], up=is_up)})
+    given_up = WEB if desired == "removed" and not is_up else WEB[1:]
+    assert pick_abandoned(state, {*WEB, "203.0.113.1"}) == {*given_up}
