@@ -15,7 +15,7 @@ from node.capabilities.balancers.plan.targets import BalancerTargets, TargetFind
 from node.engine.balancer_folder import BalancerFolder
 from node.model import State
 from node.model.sealing import open_bytes, open_key
-from node.plan.host.spec import BALANCER_CONFIG
+from node.plan.host.spec import BALANCER_CONFIG, BALANCER_HANDOVER
 from node.ports import EngineError
 from node.state.traffic.certificates import ServedCertificate
 from protocol.errors import AuthenticityError
@@ -71,7 +71,7 @@ class HaproxyFiles:
         """
         self.accepted = self.layout
         (self.folder.path / ACCEPTED).write_bytes(msgspec.msgpack.encode(self.layout))
-        self.folder.keep_only(self._needed)
+        self.folder.keep_only({*self._needed, BALANCER_HANDOVER.name})
 
     def _put(self, name: str, config: HaproxyConfig, state: State) -> None:
         there = self.folder.names()

@@ -100,6 +100,11 @@ class Haproxy:
     _was_prepared: bool = False
     _lock: trio.Lock = field(default_factory=trio.Lock)
 
+    @property
+    def is_responsive(self) -> bool:
+        """Whether HAProxy has answered in the last round."""
+        return not self._silent_rounds
+
     async def prepare(self, wanted: BalancerLayout, finder: TargetFinder) -> None:
         """Write the configuration files before the container starts, or raise EngineError.
 

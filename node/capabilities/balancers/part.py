@@ -9,18 +9,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import trio
+from msgspec.structs import replace
 
 from node.capabilities.balancers.plan.status import BackendCounts, BalancerStatus, TargetStatus, combine_statuses
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
-from node.plan.host.spec import runs_haproxy
+from node.plan.host.spec import BALANCER_HANDOVER, ipv6_ports, runs_haproxy
 from node.ports import EngineError, HasState, Offload, StreamingEngine
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 
 if TYPE_CHECKING:
     from node.capabilities.balancers.haproxy import Haproxy
+    from node.capabilities.balancers.ipv6 import Ipv6Handover
     from node.capabilities.balancers.plan.layout import BalancerLayout
     from node.capabilities.balancers.plan.targets import TargetFinder
 
@@ -39,6 +41,17 @@ class _OwnBalancer:
     haproxy: "Haproxy"
     wakeup: Wakeup = field(default_factory=Wakeup)
     task: trio.CancelScope | None = None
+    handover: "Ipv6Handover | None" = None
+    ipv6_problem: str | None = None
+
+    @property
+    def problem(self) -> str | None:
+        return self.haproxy.problem or self.ipv6_problem
+
+    def close_handover(self) -> None:
+        if self.handover is not None:
+            self.handover.close()
+        self.handover = None
 
 
 @dataclass(slots=True, eq=False)
@@ -74,7 +87,7 @@ class Balancers:
 
     def problems(self) -> Mapping[str, str]:
         """Return what is wrong with balancers, by the uuid of their container."""
-        return {uuid: own.haproxy.problem for uuid, own in self._own.items() if own.haproxy.problem}
+        return {uuid: own.problem for uuid, own in self._own.items() if own.problem}
 
     async def prepare(self, uuid: str) -> None:
         """Write the files of a container that is about to start, or raise EngineError."""
@@ -85,6 +98,7 @@ class Balancers:
             async with self._sweeping:
                 pass  # A sweep that began earlier does not know this container, and would delete its folder.
             await own.haproxy.prepare(*await self._plan(row))
+            self._open_handover(own)
             own.wakeup.set()
             self.wakeup.set()
 
@@ -133,6 +147,7 @@ class Balancers:
         finally:
             for own in self._own.values():
                 own.task = None
+                own.close_handover()
 
     async def _reconcile(self, state: State, root: Path, nursery: trio.Nursery) -> None:
         rows = self._rows(state)
@@ -153,6 +168,7 @@ class Balancers:
 
     def _forget(self, besides: Mapping[str, Container]) -> None:
         for uuid in self._own.keys() - besides.keys():
+            self._own[uuid].close_handover()
             if (task := self._own.pop(uuid).task) is not None:
                 task.cancel()
         if not self._own:
@@ -179,18 +195,41 @@ class Balancers:
         own.row = row
         return own
 
+    def _open_handover(self, own: _OwnBalancer) -> None:
+        from node.capabilities.balancers.ipv6 import Ipv6Handover, has_ipv6
+
+        if own.handover is None and (ports := [each.public for each in ipv6_ports(own.row, self.replica.state)]):
+            try:
+                path = own.haproxy.files.folder.config / BALANCER_HANDOVER.name
+                own.handover = Ipv6Handover(path, ports if has_ipv6() else ())
+            except OSError as error:
+                own.ipv6_problem = f"it cannot get this host's IPv6 ports: {error.strerror}"
+
     async def _follow(self, own: _OwnBalancer, scope: trio.CancelScope) -> None:
         with scope:
-            while True:
-                before, wait = own.haproxy.problem, MAX_INTERVAL
-                is_to_run = own.row.desired == "running" and own.haproxy.files.layout is not None
-                if is_to_run or own.row.seen.status == "running":
-                    wait = await own.haproxy.follow(*await self._plan(own.row))
-                if own.haproxy.problem != before:
-                    self.on_problem()
-                await own.wakeup.wait(at_most=wait)
+            async with trio.open_nursery() as nursery:
+                is_serving = False
+                while True:
+                    # This comes first, since HAProxy does not answer before it has its sockets.
+                    if own.handover is not None and not is_serving:
+                        nursery.start_soon(own.handover.serve)
+                        is_serving = True
+                    await own.wakeup.wait(at_most=await self._follow_once(own))
+
+    async def _follow_once(self, own: _OwnBalancer) -> float:
+        before, wait = own.problem, MAX_INTERVAL
+        is_to_run = own.row.desired == "running" and own.haproxy.files.layout is not None
+        if is_to_run or own.row.seen.status == "running":
+            wait = await own.haproxy.follow(*await self._plan(own.row))
+            self._open_handover(own)
+        if own.handover is not None:
+            own.ipv6_problem = own.handover.find_problem() if own.haproxy.is_responsive and is_to_run else None
+        if own.problem != before:
+            self.on_problem()
+        return wait
 
     async def _plan(self, row: Container) -> "tuple[BalancerLayout, TargetFinder]":
+        from node.capabilities.balancers.ipv6 import has_ipv6
         from node.capabilities.balancers.plan.layout import BalancerLayout, plan_layout
         from node.capabilities.balancers.plan.targets import TargetFinder
 
@@ -199,4 +238,5 @@ class Balancers:
             finder = self._finder = TargetFinder(state, row.environment_id, lost)
         if (service := state.services.get(row.service_id or 0)) is None:
             return BalancerLayout(), finder
-        return await self.offload(plan_layout, state, service, finder), finder
+        layout = await self.offload(plan_layout, state, service, finder)
+        return replace(layout, has_ipv6=layout.is_built_in and has_ipv6()), finder

@@ -9,13 +9,14 @@ from typing import Any
 import msgspec
 
 from dns.zone import NAMESERVER_ADDRESS
-from node.model import Container, LaunchConfig, State
+from node.model import Container, LaunchConfig, PortBinding, State
 from node.plan.host.isolation import has_only_internal_networks
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
 from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns
 from node.state.rules.privileges import requests_api_key
 from node.state.rules.published import effective_binding
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, is_built_in_balancer
 from node.state.traffic.listeners import listeners_of
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 
@@ -30,6 +31,8 @@ HEALTHCHECK_LABEL = "corral.healthcheck"
 """A label that, when set to `none`, disables the image's HEALTHCHECK, as `docker run --no-healthcheck` does."""
 BALANCER_CONFIG = PurePosixPath("/etc/corral-balancer/haproxy.cfg")
 BALANCER_SOCKET = PurePosixPath("/run/corral-balancer/master.sock")
+BALANCER_HANDOVER = BALANCER_CONFIG.with_name("ipv6.sock")
+"""Where the built-in balancer gets its IPv6 listeners: node.capabilities.balancers.ipv6."""
 _HAPROXY = {
     "entry_point": ("haproxy",),
     "command": ("-W", "-db", "-S", f"{BALANCER_SOCKET},mode,600", "-f", str(BALANCER_CONFIG)),
@@ -45,12 +48,14 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
     conflict.
     """
     is_managed = container.launch.network_mode == "managed"
+    direct = ipv6_ports(container, state)
+    ports = (msgspec.structs.replace(each, bind="0.0.0.0") if each in direct else each for each in container.ports)
     return ContainerSpec(
         name=container.uuid if by_uuid or not container.name else f"{DOCKER_NAME_PREFIX}{container.name}",
         launch=_decide_launch(container, state),
         network=OVERLAY_NETWORK if is_managed else container.launch.network_mode,
         address=container.address,
-        ports=tuple(effective_binding(state.hosts[container.host_id or 0], port) for port in container.ports),
+        ports=tuple(effective_binding(state.hosts[container.host_id or 0], port) for port in ports),
         anonymous_volumes=container.anonymous_volumes,
         resolv_conf=resolv_conf_of(container, state) if uses_cluster_dns(container.launch) else None,
         ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
@@ -63,6 +68,14 @@ def runs_haproxy(container: Container, state: State) -> bool:
     """Whether a container is the main container of a load balancer service, rather than a sidecar."""
     service = state.services.get(container.service_id or 0)
     return service is not None and service.kind == "loadBalancerService" and not container.sidekick
+
+
+def ipv6_ports(container: Container, state: State) -> list[PortBinding]:
+    """Return the ports of the built-in balancer that Docker publishes only on IPv4, as HAProxy gets IPv6 directly."""
+    if not (runs_haproxy(container, state) and is_built_in_balancer(state.services[container.service_id or 0])):
+        return []
+    usual = [("", port, port, "tcp") for port in (HTTP_PORT, HTTPS_PORT)]
+    return [each for each in container.ports if (each.bind, each.public, each.private, each.protocol) in usual]
 
 
 def _decide_launch(container: Container, state: State) -> LaunchConfig:
@@ -92,6 +105,8 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
         changed["cap_drop"] = (*launch.cap_drop, "NET_RAW")
     if runs_haproxy(container, state):
         changed |= _HAPROXY
+    if ipv6_ports(container, state):
+        changed["command"] += ("-x", str(BALANCER_HANDOVER))
     return msgspec.structs.replace(launch, **changed)
 
 

@@ -163,7 +163,8 @@ def _frontend(
 ) -> Iterator[str]:
     yield f"frontend port_{listener.port}"
     yield f"    mode {'http' if listener.is_http else 'tcp'}"
-    yield f"    bind :{listener.port}{_tls(listener, layout, certificates, maps) if listener.ends_tls else ''}"
+    addresses = f":{listener.port},:::{listener.port} v6only" if layout.has_ipv6 else f":{listener.port}"
+    yield f"    bind {addresses}{_tls(listener, layout, certificates, maps) if listener.ends_tls else ''}"
     if listener.is_http:
         # Otherwise a reload closes idle connections, on which a request may be on its way.
         yield "    option idle-close-on-response"

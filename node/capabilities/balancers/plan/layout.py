@@ -83,6 +83,8 @@ class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
     thumbprint: str = ""
     """The ACME account thumbprint with which the built-in balancer answers HTTP challenges."""
     health_port: int = HEALTH_PORT
+    has_ipv6: bool = False
+    """Whether the listeners also accept IPv6 connections."""
 
 
 def plan_layout(state: State, service: Service, finder: TargetFinder) -> BalancerLayout:

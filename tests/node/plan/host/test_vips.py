@@ -1,9 +1,9 @@
 """What clients get for the names of services with stable addresses, and where those lead."""
 
-from msgspec.structs import replace
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from dns.search import find_record
 from dns.zone import Aname, make_zone
