@@ -9,13 +9,12 @@ from typing import Any, Literal
 import msgspec
 
 from node.compose.project import HASH, ComposeService
-from node.compose.write import FIELDS_WITHOUT_KEY, launch_keys, rancher_keys, routing_keys
+from node.compose.write import FIELDS_WITHOUT_KEY, domain_entry, launch_keys, rancher_keys, routing_keys
 from node.model import LaunchConfig, ServiceConfig, ServiceNetwork
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.backups import backup_labels, own_settings, without_backup_labels
 from node.state.service_kinds import has_no_image
-from node.state.traffic.domains import format_domain
 
 Effect = Literal["upgrade", "update", "scale", "links", "route", "recreate"]
 """What is needed to apply a difference.
@@ -109,7 +108,7 @@ def _routing(service: ComposeService) -> dict[str, Any]:
     config = service.config
     keys = routing_keys(service) | {
         "endpoint_mode": "vip" if config.has_vip else "dnsrr",
-        "domains": [format_domain(each) for each in config.domains] or None,
+        "domains": [domain_entry(each) for each in config.domains] or None,
         "networks": sorted(map(_describe_network, config.networks)) or None,
         "selector_link": config.selector_link or None,
         "selector_container": config.selector_container or None,

@@ -102,9 +102,13 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "include": _honoured("path project_directory env_file"),
     "service": _SERVICE,
     "service.x-corral": {
-        **_honoured("domains", "each `NAME[:PORT][/PATH]`"),
+        **_honoured("domains", "each `NAME[:PORT][/PATH]`, or a mapping with options"),
         **_honoured("secrets", "secrets for which `$${secret:NAME}` stands too, also in the files that it mounts"),
         **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
+    },
+    "service.x-corral.domains": {
+        **_honoured("domain", "`NAME[:PORT][/PATH]`"),
+        **_honoured("plain_http", "see docs/traffic.md"),
     },
     "service.x-corral.backup": _honoured("every keep mode command", "applied by every `up`, without a restart"),
     "service.build": {

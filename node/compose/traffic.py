@@ -20,6 +20,7 @@ from node.compose.project import IMAGES, NamedRoutes, NamedRule
 from node.model import (
     BalancerConfig,
     Domain,
+    DomainOptions,
     ExternalTarget,
     LaunchConfig,
     PortRule,
@@ -52,6 +53,7 @@ _STICKINESS: Mapping[str, Callable[[Value], Any]] = {
     "mode": values.one_of("insert", "rewrite", "prefix"),
     **dict.fromkeys(("indirect", "nocache", "postonly"), values.boolean),
 }
+_DOMAIN_OPTIONS: Mapping[str, Callable[[Value], Any]] = {"plain_http": values.boolean}
 
 
 @contextmanager
@@ -102,9 +104,18 @@ def read_domains(settings: EntrySettings, launch: LaunchConfig) -> tuple[Domain,
     own, found = read_keys(settings.get("x-corral"), "service.x-corral"), dict[Domain, None]()
     for each in own["domains"].items() if "domains" in own else ():
         with locate_errors(each):
-            found[parse_domain(each.text(), launch)] = None
+            found[_domain(each, launch)] = None
             check_domains(tuple(found))
     return tuple(found)
+
+
+def _domain(value: Value, launch: LaunchConfig) -> Domain:
+    if not isinstance(value.content, dict):
+        return parse_domain(value.text(), launch)
+    settings = read_keys(value, "service.x-corral.domains")
+    domain = parse_domain(required(value, settings, "domain").text(), launch)
+    options = {key: _DOMAIN_OPTIONS[key](each) for key, each in settings.items() if key != "domain"}
+    return msgspec.structs.replace(domain, options=DomainOptions(**options))
 
 
 def read_external(settings: EntrySettings, launch: Mapping[str, Any]) -> ExternalTarget:

@@ -28,7 +28,7 @@ from node.compose.project import (
 )
 from node.compose.syntax import render_yaml
 from node.compose.units import CONDITIONS
-from node.model import DeviceRequest, LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
+from node.model import DeviceRequest, Domain, LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
 from node.state.jobs import START_ONCE
 from node.state.rules.backups import without_backup_labels
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
@@ -134,9 +134,15 @@ def _entries(stack: str, service: ComposeService, together: Collection[str]) -> 
     if labels:
         own["labels"] = own.get("labels", {}) | labels
     if config.domains:
-        own["x-corral"] = {"domains": [format_domain(each) for each in config.domains], **own.get("x-corral", {})}
+        own["x-corral"] = {"domains": [domain_entry(each) for each in config.domains], **own.get("x-corral", {})}
     found = {config.name: own} | {each.name: launch_keys(config, each.launch) for each in config.sidekicks}
     return {name: {key: keys[key] for key in _FIRST if key in keys} | keys for name, keys in found.items()}
+
+
+def domain_entry(domain: Domain) -> str | Keys:
+    """Return a domain as an entry of `x-corral.domains`: a string, or a mapping if it has options."""
+    options = _sorted(domain.options)
+    return {"domain": format_domain(domain), **options} if options else format_domain(domain)
 
 
 def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:

@@ -1,9 +1,10 @@
 """How traffic reaches services: the port rules of load balancers, domains, and targets outside the cluster."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
+from node.model.features import Since
 from node.model.health import HealthCheck
 
 ListenerProtocol = Literal["http", "https", "tcp", "tls"]
@@ -60,6 +61,18 @@ class BalancerConfig(
     """Whether this is the balancer that Corral itself runs to serve the environment's domains."""
 
 
+class DomainOptions(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, rename="camel"
+):
+    """How the built-in balancer treats a domain's requests. Fields are named like the keys in compose files."""
+
+    plain_http: bool = False
+    """Whether port 80 serves the domain too, instead of redirecting to HTTPS."""
+
+
+NO_OPTIONS = DomainOptions()
+
+
 class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """A host name under which the built-in balancer publishes a service with HTTPS."""
 
@@ -69,6 +82,7 @@ class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     """The target port in the service's containers."""
     path: str = ""
     """A prefix; empty: the whole site."""
+    options: Annotated[DomainOptions, Since(5)] = NO_OPTIONS
 
 
 class ExternalTarget(

@@ -171,7 +171,14 @@ def _adapt_action(action: Action) -> Action:
     return action
 
 
-_OMITTED_FIELDS = ("backup", "domains", "domainWarnings", "secondaryLaunchConfigs", "selectorContainer")
+_OMITTED_FIELDS = (
+    "backup",
+    "domains",
+    "domainOptions",
+    "domainWarnings",
+    "secondaryLaunchConfigs",
+    "selectorContainer",
+)
 
 LOAD_BALANCER_SERVICE = replace(
     SERVICE,

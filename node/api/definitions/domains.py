@@ -17,7 +17,7 @@ from node.commands import RenewDomainCertificate
 from node.http.server.errors import ApiError
 from node.model import DomainCertificate
 from node.state.traffic.certificates import issuer_of
-from node.state.traffic.domains import DomainSource
+from node.state.traffic.domains import DomainSource, domain_url
 
 
 def _certificate_values(row: DomainCertificate | None) -> Values:
@@ -59,7 +59,7 @@ def _values(call: Call, row: DomainRow) -> Values:
         "state": state,
         "transitioning": "yes" if state == "activating" else "error" if state == "degraded" else "no",
         "transitioningMessage": message,
-        "url": f"https://{domain.name}{domain.path}",
+        "url": domain_url(domain),
     }
 
 

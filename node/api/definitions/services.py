@@ -26,6 +26,7 @@ from node.api.definitions.common import (
     rows_of,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.domain_options import OPTIONS_FIELD, requested_domains
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.expose_maps import maps_of_service
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
@@ -50,7 +51,7 @@ from node.api.derived.domains import label_warnings
 from node.api.derived.reach import is_container_running
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
 from node.http.server.errors import ApiError
-from node.model import Container, DependencyCondition, Domain, LaunchConfig, Service, ServiceConfig, ServiceKind
+from node.model import Container, DependencyCondition, Service, ServiceConfig, ServiceKind
 from node.plan.conditions import container_state
 from node.state.launch_history import versions_of
 from node.state.protection import privileges_of
@@ -59,7 +60,7 @@ from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.rules.domains import MAX_DOMAINS
 from node.state.service_kinds import NO_LAUNCH, runs_containers
 from node.state.service_states import STATE_TRAITS, states_allowing
-from node.state.traffic.domains import format_domain, parse_domain
+from node.state.traffic.domains import format_domain, format_options
 from node.state.units import MAX_SIDEKICKS
 
 _CONFIGS = ("launch", "networks", "sidekicks")
@@ -125,6 +126,7 @@ def _values(call: Call, row: Service) -> Values:
         "condition": condition,
         "createIndex": row.create_index or None,
         "currentScale": _count_running(call, row) if runs_containers(row) else None,
+        "domainOptions": format_options(row.domains) or None,
         "domainWarnings": warnings or None,
         "domains": [format_domain(each) for each in row.domains],
         "environmentId": format_id("environment", row.stack_id),
@@ -149,13 +151,6 @@ def _values(call: Call, row: Service) -> Values:
     }
 
 
-def _domains_of(data: Input, launch: LaunchConfig) -> tuple[Domain, ...]:
-    try:
-        return tuple(parse_domain(text or "", launch) for text in data.get("domains") or ())
-    except ValueError as error:
-        raise ApiError("InvalidFormat", str(error), field="domains") from None
-
-
 def _create(call: Call, data: Input) -> Creation:
     if data.get("launchConfig") is None:
         raise ApiError("MissingRequired", "a service needs a launchConfig with an imageUuid", field="launchConfig")
@@ -168,7 +163,7 @@ def _create(call: Call, data: Input) -> Creation:
         "launch": launch,
         "sidekicks": sidekicks,
         "pace": pace_of(data.get("upgradePace")),
-        "domains": _domains_of(data, launch),
+        "domains": requested_domains(data, launch),
         "networks": networks_of(data),
     }
     return Creation(msgspec.convert(fields | given, CreateService))
@@ -188,8 +183,9 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         del fields["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
     if "backup" in emptied and row.backup:
         fields["backup"] = {}
-    if fields.pop("domains", None) or ("domains" in data and row.domains):
-        fields["domains"] = _domains_of(data, row.launch)
+    if "domains" in data or "domainOptions" in data:
+        domains = requested_domains(data, row.launch, row.domains)
+        fields["domains"] = domains if domains or row.domains else None
     if "networks" in data and networks_of(data) != row.networks:
         fields["networks"] = networks_of(data)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
@@ -251,6 +247,7 @@ SERVICE = Definition(
             options=get_args(DependencyCondition),
             description="the services of the same stack to wait for on activation, each with its condition",
         ),
+        "domainOptions": OPTIONS_FIELD,
         "domainWarnings": define(
             "array[string]", NULLABLE, description="warnings about the service's Traefik labels that are not honoured"
         ),
@@ -365,7 +362,7 @@ def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more
     given = {"uuid": call.new_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig"))
     return msgspec.convert(
-        fields | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService
+        fields | given | {"launch": launch, "domains": requested_domains(data, launch)} | more, CreateService
     )
 
 

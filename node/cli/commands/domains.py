@@ -81,7 +81,7 @@ def ls(session: ApiSession) -> None:
 
 def _domain_key(text: str) -> str:
     """Return name and path of a domain or its URL: they identify it, whatever the port."""
-    host, slash, path = text.removeprefix("https://").partition("/")
+    host, slash, path = text.removeprefix("https://").removeprefix("http://").partition("/")
     name = host.partition(":")[0].lower().removesuffix(".")
     with suppress(UnicodeError):
         name = name.encode("idna").decode()
@@ -95,7 +95,8 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
     """
     new = [each for each in service.get("domains") or () if each not in known]
     for each in new:
-        session.note(f"https://{_domain_key(each)} leads to port {each.partition(':')[2].partition('/')[0]}")
+        scheme = "http" if (service.get("domainOptions") or {}).get(_domain_key(each), {}).get("plainHttp") else "https"
+        session.note(f"{scheme}://{_domain_key(each)} leads to port {each.partition(':')[2].partition('/')[0]}")
     if new:
         session.note(
             "next: point DNS at hosts of this environment, and open their ports 80 and 443; "

@@ -14,7 +14,7 @@ import msgspec
 from node.api.calls.ids import parse_id
 from node.compose.project import ComposeService
 from node.model import BalancerConfig, ExternalTarget, HealthCheck, PortRule, ServiceConfig, ServiceNetwork, Stickiness
-from node.state.traffic.domains import format_domain, parse_domain
+from node.state.traffic.domains import format_domain, format_options, parse_domain, with_options
 
 Json = dict[str, Any]
 
@@ -36,6 +36,7 @@ def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Js
         "assignServiceIpAddress": config.has_vip,
         **({} if config.backup is None else {"backup": config.backup}),
         "domains": [format_domain(each) for each in config.domains],
+        "domainOptions": format_options(config.domains),
         "selectorLink": config.selector_link,
         "selectorContainer": config.selector_container,
     }
@@ -71,7 +72,7 @@ def routing_fields(row: Json) -> dict[str, Any]:
         "has_vip": bool(row.get("assignServiceIpAddress")),
         "backup": row.get("backup"),
         "networks": tuple(map(_network, row.get("networks") or ())),
-        "domains": tuple(map(parse_domain, row.get("domains") or ())),
+        "domains": with_options(map(parse_domain, row.get("domains") or ()), row.get("domainOptions") or {}),
         "selector_link": row.get("selectorLink") or "",
         "selector_container": row.get("selectorContainer") or "",
         "balancer": _balancer(row) if row["kind"] == "loadBalancerService" else None,

@@ -1,11 +1,13 @@
 """Parsing and listing of domains (host names published with HTTPS), and their rules for the built-in balancer."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import Literal
+from typing import Any, Literal
 
-from node.model import Domain, LaunchConfig, PortRule, Service, State
+import msgspec
+
+from node.model import NO_OPTIONS, Domain, DomainOptions, LaunchConfig, PortRule, Service, State
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port
 from node.state.traffic.traefik import is_traefik
@@ -49,6 +51,31 @@ def _to_ascii(name: str) -> str:
 def format_domain(domain: Domain) -> str:
     """Format a domain as `name:port[/path]`. The port is always included, so parsing needs no launch config."""
     return f"{domain.name}:{domain.port}{domain.path}"
+
+
+def domain_url(domain: Domain) -> str:
+    """Return the URL at which visitors open a domain."""
+    return f"{'http' if domain.options.plain_http else 'https'}://{domain.name}{domain.path}"
+
+
+def format_options(domains: Iterable[Domain]) -> dict[str, dict[str, Any]]:
+    """Return the API field `domainOptions`: the options that are set, by `name[/path]`."""
+    found = {each.name + each.path: each.options for each in domains if each.options != NO_OPTIONS}
+    return msgspec.json.decode(msgspec.json.encode(found), type=dict[str, dict[str, Any]])
+
+
+def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple[Domain, ...]:
+    """Return `domains` with their entries of the API field `domainOptions`; raise ValueError if that is invalid."""
+    found = {
+        route_of(parse_domain(key)): {name: value for name, value in (own or {}).items() if value and name != "type"}
+        for key, own in options.items()
+    }
+    if len(found) < len(options):
+        raise ValueError("a domain has options under two spellings: keep one")
+    return tuple(
+        msgspec.structs.replace(each, options=msgspec.convert(found.get(route_of(each), {}), DomainOptions))
+        for each in domains
+    )
 
 
 def is_built_in_balancer(row: Service) -> bool:
@@ -104,7 +131,7 @@ def backend_service_ids(row: Service) -> tuple[int, ...]:
 def domain_rules(state: State, environment_id: int) -> tuple[PortRule, ...]:
     """Return the built-in balancer's HTTPS routing rules: one for each domain and each service behind it.
 
-    There are no rules for plain HTTP, which the balancer redirects to HTTPS.
+    There are no rules for plain HTTP, which the balancer redirects to HTTPS or routes in the same way.
     """
     rules = (
         PortRule(

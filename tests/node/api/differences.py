@@ -120,6 +120,7 @@ DIFFERENCES = (
         r"type secret(Mount|Comparison|ComparisonInput)?|\w+ (field|include) extra (secrets|secretReferences)",
         "secrets as files in containers, as later releases of Rancher 1 have them, and in their variables",
     ),
+    (r"type domainOptions|\w+ field extra domainOptions", "how the requests for a domain are treated"),
     (r"type domain|\w+ field extra domain(s|Warnings)", "host names under which services are published with HTTPS"),
     (r"environment field extra warnings", "what the compose files of a stack say without effect"),
     (r"environment field previous(Environment|ExternalId)\.\w+", "the cluster sets them itself at an upgrade"),

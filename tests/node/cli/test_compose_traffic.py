@@ -214,6 +214,18 @@ def test_domain_moves_to_another_service_in_one_step(deploy: Deploy, served: Ser
     assert [name for name, row in services(served).items() if row.domains] == ["a"]
 
 
+def test_options_of_a_domain_follow_the_files_and_outlive_other_domains(
+    deploy: Deploy, compose: Compose, typed: Typed, served: Served
+) -> None:
+    deploy("web: {image: a, x-corral: {domains: [{domain: a.example/x, plain_http: true}]}}")
+    lines(typed("domain", "add", "shop/web", "b.example"))
+    assert [row["url"] for row in typed("domain", "ls", "--json").json] == ["http://a.example/x", "https://b.example"]
+    typed("stack", "export", "shop", "-o", "exported")
+    assert "plain_http: true" in Path("exported/docker-compose.yml").read_text()
+    deploy("web: {image: a, x-corral: {domains: [a.example/x, b.example]}}")
+    assert not services(served)["web"].domains[0].options.plain_http
+
+
 def test_built_in_balancer_is_listed_and_not_exported(compose: Compose, typed: Typed) -> None:
     write("web: {image: a, x-corral: {domains: [shop.example.com]}}")
     lines(compose("up -d"))

@@ -19,10 +19,10 @@ from node.capabilities.balancers.plan.targets import (
     TargetSource,
     share_servers,
 )
-from node.model import BalancerConfig, PortRule, Service, State, Stickiness
+from node.model import BalancerConfig, Domain, PortRule, Service, State, Stickiness
 from node.state.resources.ports import LAST_PORT
 from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
-from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, domains_of
 from node.state.traffic.port_rules import port_rules
 
 HEALTH_PORT = 42
@@ -96,7 +96,8 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
     backends: dict[str, Backend] = {}
     listeners = {port: _listener(port, rules, backends) for port, rules in by_port.items()}
     if config.is_built_in:
-        listeners |= _built_in(listeners[HTTPS_PORT].routes if HTTPS_PORT in listeners else ())
+        domains = [domain for domain, _ in domains_of(state, service.environment_id)]
+        listeners |= _built_in(listeners[HTTPS_PORT].routes if HTTPS_PORT in listeners else (), domains)
     ordered = [backends[name] for name in sorted(backends)]
     external = share_servers([finder.external_servers(each.sources) for each in ordered])
     return BalancerLayout(
@@ -171,10 +172,16 @@ def _in_order(routes: Iterable[HostRoute]) -> tuple[HostRoute, ...]:
     return tuple(sorted(routes, key=rank))
 
 
-def _built_in(routes: tuple[HostRoute, ...]) -> dict[int, Frontend]:
-    redirects = _in_order({HostRoute(route.hostname, "", TO_HTTPS) for route in routes})
+def _built_in(routes: tuple[HostRoute, ...], domains: list[Domain]) -> dict[int, Frontend]:
+    secure = {(each.name, comparable_path(each.path)) for each in domains if not each.options.plain_http}
+    plain_names = {each.name for each in domains if each.options.plain_http}
+    plain = {(route.hostname, ""): HostRoute(route.hostname, "", TO_HTTPS) for route in routes}
+    for route in routes:
+        if route.hostname in plain_names:
+            key = route.hostname, route.path
+            plain[key] = replace(route, backend=TO_HTTPS) if key in secure else route
     rest = HostRoute("", "", UNKNOWN_NAME)
     return {
-        HTTP_PORT: Frontend(HTTP_PORT, True, False, (*redirects, rest)),
+        HTTP_PORT: Frontend(HTTP_PORT, True, False, (*_in_order(plain.values()), rest)),
         HTTPS_PORT: Frontend(HTTPS_PORT, True, True, (*routes, rest)),
     }

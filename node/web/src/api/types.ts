@@ -711,6 +711,7 @@ export interface DnsService extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly domainOptions: Readonly<Record<string, DomainOptions>> | null;
   readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
@@ -770,6 +771,10 @@ export interface Domain extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly url: string;
+}
+
+export interface DomainOptions extends Resource {
+  readonly plainHttp: boolean | null;
 }
 
 export interface EnableSecondFactorInput extends Resource {
@@ -868,6 +873,7 @@ export interface ExternalService extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;
+  readonly domainOptions: Readonly<Record<string, DomainOptions>> | null;
   readonly domains: readonly string[] | null;
   readonly environmentId: string;
   readonly externalId: string | null;
@@ -2099,6 +2105,7 @@ export interface Service extends Resource {
   readonly currentScale: number | null;
   readonly dependsOn: Readonly<Record<string, string>> | null;
   readonly description: string | null;
+  readonly domainOptions: Readonly<Record<string, DomainOptions>> | null;
   readonly domainWarnings: readonly string[] | null;
   readonly domains: readonly string[] | null;
   readonly environmentId: string;

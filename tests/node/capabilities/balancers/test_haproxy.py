@@ -25,7 +25,17 @@ from node.capabilities.balancers.plan.status import mark_failing_targets
 from node.capabilities.balancers.plan.targets import TargetFinder
 from node.capabilities.domains.acme import keys
 from node.engine.balancer_folder import BalancerFolder
-from node.model import Domain, DomainCertificate, DomainIssuer, ExternalTarget, HealthCheck, PortRule, State, Stickiness
+from node.model import (
+    Domain,
+    DomainCertificate,
+    DomainIssuer,
+    DomainOptions,
+    ExternalTarget,
+    HealthCheck,
+    PortRule,
+    State,
+    Stickiness,
+)
 from node.model.sealing import seal_secret
 from node.model.secret_purposes import domain_purpose
 from node.ports import EngineError
@@ -264,6 +274,14 @@ async def test_built_in_balancer_redirects_and_answers_challenges_before_it_has_
         assert answer.endswith("\r\n\r\nTo-ken_1.thumb-print_")
         assert "content-type: text/plain" in answer
         assert await rig.who("/.well-known/acme-challenge/<b>") == "308"
+
+
+async def test_plain_http_is_served_only_for_the_route_that_asks_for_it() -> None:
+    async with rigged() as rig:
+        plain = Domain(name="a.test", port=rig.target_port, options=DomainOptions(plain_http=True))
+        domains = (plain, Domain(name="a.test", path="/admin"), Domain(name="b.test"))
+        await rig.start(balancing(serving(EMPTY, 1, A, domains=domains), is_built_in=True))
+        assert [await rig.who(), await rig.who("/Admin"), await rig.who(host="b.test")] == [A, "308", "308"]
 
 
 def with_domains(rig: Rig, *names: str) -> State:
