@@ -6,6 +6,7 @@ Throughout, `context` has the node's components that the API uses, `feed` publis
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from typing import Any
 
@@ -31,6 +32,7 @@ from node.http.server.websocket import SocketServer
 from node.model import State
 from node.parts import Part
 from node.peers.streams import Streams
+from node.state.traffic.proxies import visitor_address
 
 _KEYS_ONLY = "this address takes only the CATTLE_ACCESS_KEY and CATTLE_SECRET_KEY of a container that is to run"
 
@@ -50,6 +52,12 @@ def api_part(
     None means no TLS.
     """
 
+    def as_visitor(request: Request) -> Request:
+        lines = [value for name, value in request.headers if name == "x-forwarded-for"]
+        return (
+            replace(request, client=visitor_address(context.replica.state, request.client, lines)) if lines else request
+        )
+
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
         api = Api(context, _sockets(context, feed, streams))
         pages = ContainerProxy(streams, context.replica, context.keys, context.now_ms)
@@ -63,6 +71,7 @@ def api_part(
             contexts=contexts,
             client_issuer=lambda: client_issuer(context.replica.state),
             gate=refuse_plain_http if context.plain_http == "loopback" else None,
+            rewrite=as_visitor,
             stop=stop,
             task_status=task_status,
         )

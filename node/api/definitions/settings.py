@@ -27,6 +27,7 @@ from node.state.site_access import CREATORS, CREATORS_SETTING
 from node.state.tables.accounts import ACCESS_MODE_SETTING, PROVIDER_SETTING, SECURITY_SETTING
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
 from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL_SETTING, LETS_ENCRYPT, OFF
+from node.state.traffic.proxies import PROXIES_SETTING, parse_proxies
 
 PLATFORMS = ("linux", "darwin", "windows")
 """The platforms of rancher-compose, as in the names of settings and in the paths of downloads."""
@@ -62,6 +63,7 @@ DEFAULTS = {
     "rancher.compose.version": "v0.7.3",
     "rancher.server.image": "",
     SHARED_SETTING: "",
+    PROXIES_SETTING: "",
     "vm.enabled": "false",
 }
 """The default value of each known setting, by the setting's name."""
@@ -127,6 +129,11 @@ def read_api_host(value: str) -> str | None:
 def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
     if value and name in _OPTIONS and value not in _OPTIONS[name]:
         raise ApiError("InvalidOption", f"{name} is {' or '.join(_OPTIONS[name])}", field="value")
+    if value and name == PROXIES_SETTING:
+        try:
+            parse_proxies(value)
+        except ValueError as error:
+            raise ApiError("InvalidFormat", str(error), field="value") from None
     return write_url_setting(call, value or "") if name == URL_SETTING else _set(name, value)
 
 

@@ -63,7 +63,7 @@ class Request:
     headers: tuple[tuple[str, str], ...] = ()
     body: bytes = field(default=b"", repr=False)
     client: str = ""
-    """The client's IP address; empty on the unix socket."""
+    """The client's IP address, which a trusted proxy may have named; empty on the unix socket."""
     is_local: bool = False
     """Whether it came over the unix socket, which only root can open."""
     scheme: str = "http"

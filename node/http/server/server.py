@@ -9,7 +9,7 @@ import logging
 import socket
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from email.utils import formatdate
@@ -82,6 +82,7 @@ async def serve(
     contexts: TlsContextProvider | None = None,
     client_issuer: ClientIssuer = lambda: None,
     gate: Gate | None = None,
+    rewrite: Callable[[Request], Request] = lambda request: request,
     stop: trio.Event | None = None,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -92,6 +93,7 @@ async def serve(
     `contexts`, TCP connections may use TLS.  The listeners are always closed.  Cancelling ends everything at once.
 
     `gate` may refuse a request before its body is read. `client_issuer` returns the CA of client certificates.
+    `rewrite` may replace a request that has passed the gate, before the other hooks see it.
     """
     bounds = limits or HttpLimits()
     pools = [
@@ -104,6 +106,7 @@ async def serve(
             contexts=contexts,
             client_issuer=client_issuer,
             gate=gate,
+            rewrite=rewrite,
         )
         for _ in listeners
     ]
@@ -152,6 +155,7 @@ class ConnectionPool:
         contexts: TlsContextProvider | None = None,
         client_issuer: ClientIssuer = lambda: None,
         gate: Gate | None = None,
+        rewrite: Callable[[Request], Request] = lambda request: request,
     ) -> None:
         self.handler = handler
         self.limits = limits
@@ -161,6 +165,7 @@ class ConnectionPool:
         self.contexts = contexts
         self.client_issuer = client_issuer
         self.gate = gate
+        self.rewrite = rewrite
         self.stopping = False
         self.buffered = 0
         """The total size of the request bodies that are held in memory."""
@@ -383,7 +388,7 @@ class _Connection:
             refusal = _failed(request)
         if refusal is not None:
             raise _Refused(refusal)
-        return request
+        return self._pool.rewrite(request)
 
     async def _wait_for_first_byte(self) -> bool:
         if self._pool.stopping:

@@ -2,6 +2,8 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
+from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from node.model import Domain, LaunchConfig, RefusedError, ServiceConfig
 from node.state.resources.ports import LAST_PORT
@@ -13,6 +15,15 @@ MAX_NAME, MAX_PATH = 253, 255
 _NAME = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z][a-z0-9-]{0,62}(?<!-)")
 _PATH = re.compile(r"(?:/[A-Za-z0-9._~-]+)+/?")
 _TCP_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:/tcp)?", re.IGNORECASE)
+_NETWORK = re.compile(r"[0-9A-Fa-f:.]{2,45}(?:/[0-9]{1,3})?")
+
+
+def parse_network(text: str) -> IPv4Network | IPv6Network:
+    """Parse an IP address or a CIDR range, without a zone; raise ValueError if it is invalid."""
+    with suppress(ValueError):
+        if _NETWORK.fullmatch(text):
+            return ip_network(text, strict=False)
+    raise ValueError(f"expected an address or a range, such as 203.0.113.0/24, got {text[:60]!a}")
 
 
 def find_domain_fault(domain: Domain) -> str | None:

@@ -137,3 +137,8 @@ def test_settings_for_acme_are_checked_and_can_come_from_a_file(typed: Typed, tm
         assert typed("setting", "set", "acme.ca", "--file", str(path)).code == code
     for name, wrong, right in (("acme.directory", "http://ca/dir", "off"), ("acme.email", "ops", "ops@example.org")):
         assert [typed("setting", "set", name, value).code for value in (wrong, right)] == [1, 0]
+
+
+def test_trusted_proxies_are_ranges_and_never_everybody(typed: Typed) -> None:
+    values = ("cdn.example", "0.0.0.0/0", "fe80::1%x", "192.0.2.0/24,\nproxy-protocol:2001:db8::1")
+    assert [typed("setting", "set", "trusted.proxies", each).code for each in values] == [1, 1, 1, 0]

@@ -9,12 +9,15 @@ The *targets* are the containers that get traffic; the *layout* is everything el
 
 import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import groupby, takewhile
 
 import msgspec
 
 from dns.zone import is_address
+from node.capabilities.balancers.plan import edge
 from node.capabilities.balancers.plan.layout import (
+    CLOSED,
     TO_HTTPS,
     UNKNOWN_NAME,
     Backend,
@@ -55,6 +58,9 @@ _BUILT_IN = f"""\
 backend {TO_HTTPS}
     mode http
     http-request redirect scheme https code 308
+backend {CLOSED}
+    mode http
+    http-request return status 503 content-type text/plain string "The options of this address are in conflict.\\n"
 backend {UNKNOWN_NAME}
     mode http
     http-request return status 404 content-type text/plain string "No service is published at this address.\\n\""""
@@ -67,10 +73,6 @@ _PATH = """\
     acl is_trick path -m sub %00
     http-request deny deny_status 400 if !is_path || is_trick"""
 """Normalizes paths like `comparable_path` and rejects dot segments, since targets interpret paths in many ways."""
-_EDGE = """\
-    http-request del-header '^(x.forwarded.|x.real.ip$|forwarded$)' -m reg
-    http-request set-header X-Forwarded-For %[src]"""
-"""Strips forwarding headers sent by clients: applications trust them, and some read `_` as `-`."""
 _DELIVER_ONCE = """\
     acl may_repeat method GET HEAD OPTIONS
     acl may_repeat req.hdr(upgrade) -m found
@@ -168,11 +170,13 @@ def _frontend(
     if listener.is_http:
         # Otherwise a reload closes idle connections, on which a request may be on its way.
         yield "    option idle-close-on-response"
+        add_list = partial(_add_file, maps, kind="list")
+        yield from edge.render_visitor(layout, add_list) if layout.is_built_in else ["    option forwardfor"]
         if layout.is_built_in and not listener.ends_tls and _TOKEN.fullmatch(layout.thumbprint):
             yield _CHALLENGE.format(layout.thumbprint)
-        yield _EDGE if layout.is_built_in else "    option forwardfor"
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
         yield f"    http-request set-header X-Forwarded-Port {listener.port}"
+        yield from edge.render_scheme(layout)
         yield _DELIVER_ONCE
     # At a low limit, clients would take all connections and wait for the relay. A stopping process has closed it.
     if listener.is_http and "maxconn" not in layout.custom_global:
@@ -233,6 +237,7 @@ def _condition(route: HostRoute) -> str:
 def _backend(backend: Backend, layout: BalancerLayout) -> Iterator[str]:
     yield f"backend {backend.name}"
     yield f"    mode {'http' if backend.is_http else 'tcp'}"
+    yield from edge.render_options(backend, layout)
     if backend.is_http and layout.stickiness is not None:
         yield f"    cookie {_cookie(layout.stickiness)} dynamic"
         yield f"    dynamic-cookie-key {layout.cookie_key}"

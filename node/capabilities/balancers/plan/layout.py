@@ -6,7 +6,7 @@ validated again here, whatever the state has accepted: a rule with an invalid na
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from urllib.parse import unquote_to_bytes
 
 import msgspec
@@ -19,16 +19,20 @@ from node.capabilities.balancers.plan.targets import (
     TargetSource,
     share_servers,
 )
-from node.model import BalancerConfig, Domain, PortRule, Service, State, Stickiness
+from node.model import NO_OPTIONS, BalancerConfig, Domain, DomainOptions, PortRule, Service, State, Stickiness
 from node.state.resources.ports import LAST_PORT
+from node.state.rules.domains import find_domain_fault
 from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, domains_of
 from node.state.traffic.port_rules import port_rules
+from node.state.traffic.proxies import TrustedProxies, gateway_addresses, trusted_proxies
 
 HEALTH_PORT = 42
 """The port on which HAProxy answers health checks of itself; no rule may listen on it."""
 TO_HTTPS, UNKNOWN_NAME = "to_https", "unknown_name"
 """The names of two backends without servers: one redirects to HTTPS, the other answers unknown hosts with 404."""
+CLOSED = "closed"
+"""The name of the backend that refuses the requests of a route whose options are ambiguous or invalid."""
 _HOSTNAME = re.compile(r"(\*?[a-z0-9_.-]+|[a-z0-9_.-]+\*)?")
 _SEPARATORS = re.compile(r"([/\\]|;[^/]*)+")
 
@@ -64,6 +68,12 @@ class Backend(msgspec.Struct, frozen=True):
     """The services or label selectors, each with a port, whose containers get the requests."""
     external: tuple[ExternalServer, ...] = ()
     """The targets outside the cluster."""
+    domain: Domain | None = None
+    """The domain whose options this backend enforces; None for a backend that routes without options share."""
+
+    @property
+    def options(self) -> DomainOptions:
+        return NO_OPTIONS if self.domain is None else self.domain.options
 
 
 class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +95,12 @@ class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
     health_port: int = HEALTH_PORT
     has_ipv6: bool = False
     """Whether the listeners also accept IPv6 connections."""
+    header_proxies: tuple[str, ...] = ()
+    """The address ranges whose X-Forwarded-For and X-Forwarded-Proto count."""
+    protocol_proxies: tuple[str, ...] = ()
+    """The address ranges whose connections begin with the PROXY protocol."""
+    gateways: tuple[str, ...] = ()
+    """The addresses of the overlay's bridges; empty if no rule needs them, so that a new host causes no reload."""
 
 
 def plan_layout(state: State, service: Service, finder: TargetFinder) -> BalancerLayout:
@@ -95,10 +111,17 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
         by_port.setdefault(rule.source_port, []).append(rule)
     backends: dict[str, Backend] = {}
     listeners = {port: _listener(port, rules, backends) for port, rules in by_port.items()}
+    proxies = trusted_proxies(state) if config.is_built_in else TrustedProxies()
     if config.is_built_in:
-        domains = [domain for domain, _ in domains_of(state, service.environment_id)]
-        listeners |= _built_in(listeners[HTTPS_PORT].routes if HTTPS_PORT in listeners else (), domains)
-    ordered = [backends[name] for name in sorted(backends)]
+        domains = (domain for domain, _ in domains_of(state, service.environment_id))
+        routes = tuple(
+            _with_options(listeners[HTTPS_PORT].routes if HTTPS_PORT in listeners else (), domains, backends)
+        )
+        # Behind a proxy the port does not tell the scheme, so the backends redirect.
+        listeners |= _built_in(routes if proxies.by_header else _plain_routes(routes, backends), routes)
+    used = {route.backend for each in listeners.values() for route in each.routes}
+    ordered = [backends[name] for name in sorted(backends.keys() & used)]
+    needs_gateways = any(proxies)
     external = share_servers([finder.external_servers(each.sources) for each in ordered])
     return BalancerLayout(
         listeners=tuple(listeners[port] for port in sorted(listeners)),
@@ -110,6 +133,9 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
         custom_defaults=config.custom_defaults,
         is_built_in=config.is_built_in,
         thumbprint=challenge_thumbprint(state, service.environment_id) if config.is_built_in else "",
+        header_proxies=tuple(map(str, proxies.by_header)),
+        protocol_proxies=tuple(map(str, proxies.by_protocol)),
+        gateways=tuple(sorted(gateway_addresses(state))) if needs_gateways else (),
     )
 
 
@@ -172,16 +198,39 @@ def _in_order(routes: Iterable[HostRoute]) -> tuple[HostRoute, ...]:
     return tuple(sorted(routes, key=rank))
 
 
-def _built_in(routes: tuple[HostRoute, ...], domains: list[Domain]) -> dict[int, Frontend]:
-    secure = {(each.name, comparable_path(each.path)) for each in domains if not each.options.plain_http}
-    plain_names = {each.name for each in domains if each.options.plain_http}
-    plain = {(route.hostname, ""): HostRoute(route.hostname, "", TO_HTTPS) for route in routes}
+def _with_options(
+    routes: Iterable[HostRoute], domains: Iterable[Domain], backends: dict[str, Backend]
+) -> Iterator[HostRoute]:
+    """Yield the routes, and add a backend of its own for each route that has options."""
+    variants: dict[tuple[str, str], dict[DomainOptions, Domain]] = {}
+    for each in domains:
+        variants.setdefault((each.name.lower().rstrip("."), comparable_path(each.path)), {})[each.options] = each
     for route in routes:
-        if route.hostname in plain_names:
-            key = route.hostname, route.path
-            plain[key] = replace(route, backend=TO_HTTPS) if key in secure else route
+        domain, *others = variants[route.hostname, route.path].values()
+        if domain.options == NO_OPTIONS and not others:
+            yield route
+        elif others or find_domain_fault(domain):
+            yield replace(route, backend=CLOSED)
+        else:
+            name = f"http_{digest_of(route)}"
+            backends[name] = replace(backends[route.backend], name=name, domain=domain)
+            yield replace(route, backend=name)
+
+
+def _plain_routes(routes: tuple[HostRoute, ...], backends: dict[str, Backend]) -> tuple[HostRoute, ...]:
+    """Return the routes of port 80, which redirects everything but the domains with the option `plain_http`."""
+    plain = {name for name, each in backends.items() if each.options.plain_http}
+    names = {route.hostname for route in routes if route.backend in plain}
+    found = {(route.hostname, ""): HostRoute(route.hostname, "", TO_HTTPS) for route in routes}
+    for route in routes:
+        if route.hostname in names:
+            found[route.hostname, route.path] = route if route.backend in plain else replace(route, backend=TO_HTTPS)
+    return _in_order(found.values())
+
+
+def _built_in(plain: tuple[HostRoute, ...], routes: tuple[HostRoute, ...]) -> dict[int, Frontend]:
     rest = HostRoute("", "", UNKNOWN_NAME)
     return {
-        HTTP_PORT: Frontend(HTTP_PORT, True, False, (*_in_order(plain.values()), rest)),
+        HTTP_PORT: Frontend(HTTP_PORT, True, False, (*plain, rest)),
         HTTPS_PORT: Frontend(HTTPS_PORT, True, True, (*routes, rest)),
     }

@@ -49,6 +49,9 @@ const words = speak(
     "acme.emailSays": "Its operator may write to it. Optional.",
     "acme.ca": "Authority of a private ACME server",
     "acme.caSays": "The certificates to trust for it, in PEM.",
+    "trusted.proxies": "Trusted proxies",
+    "trusted.proxiesSays":
+      "The address ranges of your CDN or load balancer, which may name the visitor. Write proxy-protocol:RANGE for the PROXY protocol.",
     more: "More",
     others: "Settings for clients of Rancher",
     othersSay: "Corral keeps them for its clients, and does nothing with most of them.",
@@ -87,6 +90,8 @@ const words = speak(
     "acme.emailSays": "其运营方可能向此地址发信。可不填。",
     "acme.ca": "私有 ACME 服务器的证书机构",
     "acme.caSays": "需要信任的证书，PEM 格式。",
+    "trusted.proxies": "受信任的代理",
+    "trusted.proxiesSays": "CDN 或负载均衡器的地址范围，它们可以告知访客地址。使用 PROXY 协议时写 proxy-protocol:RANGE。",
     more: "更多",
     others: "供 Rancher 客户端使用的设置",
     othersSay: "Corral 为客户端保留这些设置，大多数对 Corral 本身没有作用。",
@@ -108,6 +113,7 @@ const OWN = [
   "acme.directory",
   "acme.email",
   "acme.ca",
+  "trusted.proxies",
 ] as const;
 /** The values of each setting that is a choice, with the keys of their labels. */
 const CHOICES: Readonly<
