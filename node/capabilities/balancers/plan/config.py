@@ -172,7 +172,7 @@ def _frontend(
         yield "    option idle-close-on-response"
         add_list = partial(_add_file, maps, kind="list")
         yield from edge.render_visitor(layout, add_list) if layout.is_built_in else ["    option forwardfor"]
-        if layout.is_built_in and not listener.ends_tls and _TOKEN.fullmatch(layout.thumbprint):
+        if layout.is_built_in and _TOKEN.fullmatch(layout.thumbprint):
             yield _CHALLENGE.format(layout.thumbprint)
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
         yield f"    http-request set-header X-Forwarded-Port {listener.port}"

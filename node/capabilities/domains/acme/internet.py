@@ -6,10 +6,12 @@ and a hanging server blocks no thread.
 
 import errno
 import socket
+import ssl
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache
 
 import msgspec
 import trio
@@ -27,6 +29,7 @@ MAX_ADDRESSES = 32
 MAX_RESPONSE_BYTES = 16 * 1024
 ORDER_TIMEOUT = ORDER_MS / 1000 - 30
 """Seconds that the child process gets for one order."""
+_system_context = cache(ssl.create_default_context)
 
 
 class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +88,8 @@ class AcmeNetwork:
     resolve: Callable[[str], Awaitable[Sequence[str]]] = resolve
     order: Callable[[AcmeOrder], Awaitable[AcmeOutcome]] = order_in_child
     port: int = 80
+    secure_port: int = 443
+    tls_context: Callable[[], ssl.SSLContext] = _system_context
 
     async def check(self, name: str, token: str, thumbprint: str) -> Mapping[str, bool]:
         """Rehearse an http-01 challenge for the domain `name`; return for each of its IP addresses whether it passes.
@@ -107,14 +112,20 @@ class AcmeNetwork:
                     nursery.start_soon(probe, address)
         return answers
 
-    async def _fetch(self, address: str, name: str, token: str) -> bytes:
+    async def _fetch(self, address: str, name: str, token: str, *, is_secure: bool = False) -> bytes:
+        """Return the answer to a challenge. Like an ACME server, follow a CDN's redirect to HTTPS."""
+        path = f"/.well-known/acme-challenge/{token}"
         with trio.socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as connection:
-            await connection.connect((address, self.port))
-            stream = trio.SocketStream(connection)
-            await stream.send_all(render_request("GET", f"/.well-known/acme-challenge/{token}", {"Host": name}))
+            await connection.connect((address, self.secure_port if is_secure else self.port))
+            stream: trio.abc.Stream = trio.SocketStream(connection)
+            if is_secure:
+                stream = trio.SSLStream(stream, self.tls_context(), server_hostname=name, https_compatible=True)
+            await stream.send_all(render_request("GET", path, {"Host": name}))
             response = ResponseReader("GET", stream.receive_some)
-            await response.read_head()
-            return await response.read_body(MAX_RESPONSE_BYTES)
+            location = dict((await response.read_head()).fields).get("location")
+            if is_secure or location not in (f"https://{name}{path}", f"https://{name}:443{path}"):
+                return await response.read_body(MAX_RESPONSE_BYTES)
+        return await self._fetch(address, name, token, is_secure=True)
 
 
 _NO_IPV6 = (errno.EAFNOSUPPORT, errno.ENETUNREACH, errno.EADDRNOTAVAIL)

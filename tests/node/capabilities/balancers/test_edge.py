@@ -1,16 +1,20 @@
 """Trusted proxies and the options of domains, with a real HAProxy and forged requests."""
 
 import re
+import ssl
+from functools import partial
 from typing import Any
 
 import pytest
 import trio
 from msgspec.structs import replace
 
+from node.capabilities.domains.acme.internet import AcmeNetwork
 from node.model import Domain, DomainIssuer, DomainOptions, State
 from node.state.traffic.proxies import visitor_address
 from tests.fakes.balancers import serving
 from tests.node.capabilities.balancers.test_haproxy import PROGRAM, A, Rig, program as program, rigged, with_domains
+from tests.node.capabilities.domains.acme.test_internet import resolve_to, serving as answering
 
 pytestmark = [pytest.mark.tier(2), pytest.mark.skipif(not PROGRAM, reason="needs haproxy")]
 CDN, CLOUD, GATEWAY, STRANGER = "127.1.0.9", "127.2.0.9", "127.1.1.1", "127.3.0.9"
@@ -92,3 +96,13 @@ async def test_proxy_protocol_counts_only_from_the_proxies_that_are_listed_for_i
                 await stream.send_all(b"PROXY TCP4 192.0.2.1 192.0.2.2 1 80\r\n" + head)
                 assert wanted in (await stream.receive_some()).decode()
         assert await statuses(rig, CLOUD, ("https://a.test", "--haproxy-protocol")) == [200]
+
+
+@pytest.mark.parametrize("name", ["a.test", "b.test"])
+async def test_check_of_a_name_follows_a_cdn_to_https_but_to_no_other_name(name: str) -> None:
+    moved = f"301 Moved\r\nLocation: https://a.test{CHALLENGE}\r\n\r\n"
+    async with rigged() as rig, answering(CDN, 0, lambda _: moved) as port:
+        await rig.start(state := site(rig, proxies=""))
+        network = AcmeNetwork(partial(resolve_to, [CDN]), port=port, secure_port=rig.ports[443])
+        network.tls_context = partial(ssl.create_default_context, cadata=state.certificates[1].cert)
+        assert await network.check(name, "token", "print") == {CDN: name == "a.test"}
