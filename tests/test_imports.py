@@ -53,6 +53,7 @@ HOMES = {
         "node/cli/commands/dns.py",
     ),
     "yaml": ("node/compose/syntax.py",),
+    "bcrypt": ("node/auth/passwords.py",),
     "argon2": ("node/auth/passwords.py",),
     "cryptography": (
         "protocol/pki.py",

@@ -49,6 +49,15 @@ class Verdict(msgspec.Struct, frozen=True):
     """Whether the password is right, but was hashed with outdated argon2 parameters and should be rehashed."""
 
 
+def hash_for_haproxy(password: str) -> str:
+    """Return the bcrypt hash for a domain's user, at the cost of `htpasswd -B` (2 ms), or raise ValueError."""
+    import bcrypt
+
+    if not 1 <= len(password.encode()) <= 72:
+        raise ValueError("the password of a domain's user has 1 to 72 bytes")
+    return bcrypt.hashpw(password.encode(), bcrypt.gensalt(5)).decode()
+
+
 class Passwords:
     """Hashes and verifies passwords; one object for each node."""
 

@@ -132,6 +132,12 @@ def replaced_among(containers: Sequence[NamedRow]) -> set[str]:
     return {each.id for each in containers if each.row.get("state") == "stopped" and each.names[0] in running}
 
 
+def require_domain_options(session: ApiSession) -> None:
+    """Raise CliError if the daemon is of an older release, which would publish a domain without its options."""
+    if "domainOptions" not in session.client.get(f"{session.scope}/schemas/service")["resourceFields"]:
+        raise CliError("domains cannot have options", "the cluster's release lacks this", "`node upgrade`")
+
+
 def check_isolated(stack: Json, wanted: bool | None) -> None:
     """Raise CliError if a stack was to be isolated, and a daemon of an older release has ignored that."""
     if wanted and not stack.get("isolated"):

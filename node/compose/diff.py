@@ -15,6 +15,7 @@ from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.backups import backup_labels, own_settings, without_backup_labels
 from node.state.service_kinds import has_no_image
+from node.state.traffic.domains import without_hashes
 
 Effect = Literal["upgrade", "update", "scale", "links", "route", "recreate"]
 """What is needed to apply a difference.
@@ -108,7 +109,7 @@ def _routing(service: ComposeService) -> dict[str, Any]:
     config = service.config
     keys = routing_keys(service) | {
         "endpoint_mode": "vip" if config.has_vip else "dnsrr",
-        "domains": [domain_entry(each) for each in config.domains] or None,
+        "domains": [domain_entry(without_hashes(each)) for each in config.domains] or None,
         "networks": sorted(map(_describe_network, config.networks)) or None,
         "selector_link": config.selector_link or None,
         "selector_container": config.selector_container or None,

@@ -53,7 +53,12 @@ _STICKINESS: Mapping[str, Callable[[Value], Any]] = {
     "mode": values.one_of("insert", "rewrite", "prefix"),
     **dict.fromkeys(("indirect", "nocache", "postonly"), values.boolean),
 }
-_DOMAIN_OPTIONS: Mapping[str, Callable[[Value], Any]] = {"plain_http": values.boolean}
+_DOMAIN_OPTIONS: Mapping[str, Callable[[Value], Any]] = {
+    **dict.fromkeys(("plain_http", "strip_prefix", "log_requests"), values.boolean),
+    **dict.fromkeys(("allow", "basic_auth"), values.texts),
+    "rate_limit": values.integer,
+    "redirect": values.text,
+}
 
 
 @contextmanager
@@ -115,6 +120,11 @@ def _domain(value: Value, launch: LaunchConfig) -> Domain:
     settings = read_keys(value, "service.x-corral.domains")
     domain = parse_domain(required(value, settings, "domain").text(), launch)
     options = {key: _DOMAIN_OPTIONS[key](each) for key, each in settings.items() if key != "domain"}
+    for key in ("allow", "basic_auth"):
+        if key in value.entries() and not options.get(key):
+            raise value.error(
+                f"{key} is empty, perhaps because of an unset variable: to let everybody in, leave it out"
+            )
     return msgspec.structs.replace(domain, options=DomainOptions(**options))
 
 

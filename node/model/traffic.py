@@ -68,6 +68,18 @@ class DomainOptions(
 
     plain_http: bool = False
     """Whether port 80 serves the domain too, instead of redirecting to HTTPS."""
+    allow: tuple[str, ...] = ()
+    """The IP addresses and CIDR ranges of the visitors who are let in; empty: all."""
+    basic_auth: tuple[str, ...] = ()
+    """The users who are let in, each as `name:bcrypt hash`; empty: no login."""
+    rate_limit: int = 0
+    """The requests per minute that each host accepts from one visitor; 0: no limit."""
+    redirect: str = ""
+    """`[scheme://]name[:port]` of the site to which requests are redirected, with their path and query."""
+    strip_prefix: bool = False
+    """Whether the domain's path is removed from the requests."""
+    log_requests: bool = False
+    """Whether requests are written to the balancer's log."""
 
 
 NO_OPTIONS = DomainOptions()

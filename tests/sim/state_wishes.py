@@ -23,6 +23,7 @@ from node.model import (
     TABLES,
     Confinement,
     Domain,
+    DomainOptions,
     HealthCheck,
     HostFacts,
     LaunchConfig,
@@ -84,7 +85,13 @@ UNITS = (
     (Sidekick(name="logs", launch=_SHARING), Sidekick(name="admin", launch=_PORTED)),
 )
 """Sidekicks of one service."""
-DOMAINS = tuple((Domain(name="a.example", path=path),) for path in ("", "/a", "/b", "/c"))
+_OPTIONS = {
+    "": DomainOptions(),
+    "/a": DomainOptions(),
+    "/b": DomainOptions(plain_http=True, redirect="b.example", strip_prefix=True, log_requests=True),
+    "/c": DomainOptions(allow=("192.0.2.0/24",), basic_auth=(f"ann:$2y$05${'.' * 53}",), rate_limit=60),
+}
+DOMAINS = tuple((Domain(name="a.example", path=path, options=each),) for path, each in _OPTIONS.items())
 NAMES = ("web", "db", "cache", "mail")
 FOOLISH_TEXTS = ("", " ", "x" * 300, "a\nb", "-", "a.b", "web", "rancher-metadata", "x" * 70_000)
 FOOLISH_NUMBERS = (0, -1, 10**6)

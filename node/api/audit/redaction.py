@@ -55,6 +55,7 @@ class _Rule(msgspec.Struct, frozen=True):
     """Whether to keep the values of a map, too."""
     is_free: bool
     """Whether it is free text, and not an option, a date or an id."""
+    is_map: bool
 
 
 @cache
@@ -69,7 +70,7 @@ def _rule(name: str, spec: Field) -> _Rule:
     is_sensitive_text = spec.type in ("string", "array[string]") and is_sensitive_name(name)
     is_hidden = spec.type == "password" or spec.is_once or spec.is_private or is_sensitive_text
     is_free = not inner.startswith(("enum", "date", "reference["))
-    return _Rule(is_hidden, inner if inner in BY_ID else None, name == "labels", is_free)
+    return _Rule(is_hidden, inner if inner in BY_ID else None, name == "labels", is_free, spec.type.startswith("map["))
 
 
 def without_secrets(type_id: str, body: Mapping[str, Any]) -> dict[str, Any]:
@@ -91,6 +92,9 @@ def _redact(rule: _Rule, value: Any) -> Any:
     match value:
         case str():
             return _scrub(value) if rule.is_free or len(value) > MAX_KEPT else value
+        case Mapping() if rule.inner is not None and rule.is_map:
+            items = _redact_list(list(islice(value.values(), MAX_KEPT)), rule.inner)
+            return {name[:MAX_CHARS]: item for name, item in zip(value, items, strict=False)}
         case Mapping() if rule.inner is not None:
             return without_secrets(rule.inner, value)
         case Mapping():

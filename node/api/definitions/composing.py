@@ -7,10 +7,13 @@ import io
 import zipfile
 from functools import partial
 
+from msgspec.structs import replace
+
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import REMOVAL_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
+from node.api.definitions.domain_options import visible_domains
 from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, to_compose_service
 from node.http.server.errors import ApiError
@@ -56,6 +59,7 @@ async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
     from node.compose.write import write_files
 
     chosen = _exported(call, row, set(data.get("serviceIds") or ()))
+    chosen = [replace(one, domains=visible_domains(call, one)) for one in chosen]
     services = await list_off_loop(to_compose_service(call.state, one) for one in chosen)
     parts = await list_off_loop(write_files(row.name, services, row.is_isolated))
     return await off_loop(lambda: ComposeFiles("".join(p.docker for p in parts), "".join(p.rancher for p in parts)))

@@ -2,27 +2,47 @@
 
 from collections.abc import Sequence
 
+from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Input, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
+from node.auth.passwords import hash_for_haproxy
 from node.http.server.errors import ApiError
-from node.model import Domain, LaunchConfig
-from node.state.rules.domains import MAX_DOMAINS, route_of
-from node.state.traffic.domains import format_options, parse_domain, with_options
+from node.model import Domain, LaunchConfig, Service
+from node.state.rules.domains import MAX_RANGES, MAX_USERS, route_of
+from node.state.traffic.domains import format_options, parse_domain, with_options, without_hashes
 
 DOMAIN_OPTIONS = Definition(
     id="domainOptions",
     plural="domainOptions",
     fields={
+        "allow": define(
+            "array[string]",
+            CREATE | NULLABLE,
+            max_items=MAX_RANGES,
+            description="the addresses and ranges that are let in",
+        ),
+        "basicAuth": define(
+            "array[string]",
+            CREATE | NULLABLE,
+            max_items=MAX_USERS,
+            description="the users who are let in, as NAME:BCRYPT_HASH; who may only read gets fingerprints",
+        ),
+        "logRequests": define("boolean", CREATE | NULLABLE, description="whether the balancer logs the requests"),
+        "newUser": define(
+            "password", CREATE | NULLABLE, description="NAME:PASSWORD, to be hashed into `basicAuth`; one per request"
+        ),
         "plainHttp": define(
             "boolean", CREATE | NULLABLE, description="whether port 80 serves the domain too, without a redirect"
         ),
+        "rateLimit": define("int", CREATE | NULLABLE, description="the requests per minute for each visitor and host"),
+        "redirect": define("string", CREATE | NULLABLE, description="the host name to which requests are redirected"),
+        "stripPrefix": define("boolean", CREATE | NULLABLE, description="whether requests lose the domain's path"),
     },
     acl={"admin": "c", "project": "c"},
 )
 OPTIONS_FIELD = define(
     "map[domainOptions]",
     CREATE | UPDATE | NULLABLE,
-    max_items=MAX_DOMAINS,
     description="the options of `domains`, by NAME[/PATH]; if a request omits the field, domains keep their options",
 )
 
@@ -38,7 +58,30 @@ def requested_domains(data: Input, launch: LaunchConfig, old: Sequence[Domain] =
     routes = {route_of(each) for each in (*old, *domains)}
     try:
         if (unknown := next((key for key in options if route_of(parse_domain(key)) not in routes), None)) is None:
-            return with_options(domains, options)
+            return with_options(domains, _with_new_user(options))
     except ValueError as error:
         raise ApiError("InvalidFormat", str(error), field="domainOptions") from None
     raise ApiError("InvalidOption", f"{unknown} has options, but is not among `domains`", field="domainOptions")
+
+
+def _with_new_user(options: Input) -> Input:
+    """Move `newUser` into `basicAuth`. Hashing blocks the event loop, so a request gets only one hash."""
+    found = {key: {**own, "newUser": None} for key, own in options.items()}
+    if keys := [key for key, own in options.items() if own.get("newUser")]:
+        if len({options[key]["newUser"] for key in keys}) > 1:
+            raise ValueError("a request has only one newUser: send the others one by one")
+        name, _, password = options[keys[0]]["newUser"].partition(":")
+        user = f"{name}:{hash_for_haproxy(password)}"
+        for own in (found[key] for key in keys):
+            own["basicAuth"] = [*(each for each in own.get("basicAuth") or () if each.partition(":")[0] != name), user]
+    return found
+
+
+def visible_domains(call: Call, row: Service) -> tuple[Domain, ...]:
+    """Return a service's domains, with password hashes only for a caller whose role lets it change them."""
+    only_reads = any(each.options.basic_auth for each in row.domains) and (
+        call.role in ("readonly", "readAdmin")
+        or (call.confinement is not None and call.confinement.stack_id not in (None, row.stack_id))
+        or (call.role == "restricted" and call.index.protection.why_read_only(call.state, row))
+    )
+    return tuple(map(without_hashes, row.domains)) if only_reads else row.domains

@@ -17,7 +17,7 @@ from node.commands import RenewDomainCertificate
 from node.http.server.errors import ApiError
 from node.model import DomainCertificate
 from node.state.traffic.certificates import issuer_of
-from node.state.traffic.domains import DomainSource, domain_url
+from node.state.traffic.domains import DomainSource, domain_url, format_options, without_hashes
 
 
 def _certificate_values(row: DomainCertificate | None) -> Values:
@@ -52,6 +52,7 @@ def _values(call: Call, row: DomainRow) -> Values:
         "accountId": format_id("project", service.environment_id),
         "environmentId": format_id("environment", service.stack_id),
         "name": domain.name,
+        "options": format_options([without_hashes(domain)]).get(domain.name + domain.path),
         "path": domain.path or None,
         "port": domain.port,
         "serviceId": format_id("service", service.id),
@@ -91,6 +92,7 @@ DOMAIN = Definition(
         "environmentId": define("reference[environment]", description="the stack of the domain's service"),
         "id": define("string"),
         "name": define("string"),
+        "options": define("domainOptions", NULLABLE, description="the options that are set, without password hashes"),
         "path": define("string", NULLABLE),
         "port": define("int", description="the port of the service's containers to which requests go"),
         "serviceId": define("reference[service]"),

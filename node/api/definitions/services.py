@@ -26,7 +26,7 @@ from node.api.definitions.common import (
     rows_of,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
-from node.api.definitions.domain_options import OPTIONS_FIELD, requested_domains
+from node.api.definitions.domain_options import OPTIONS_FIELD, requested_domains, visible_domains
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.expose_maps import maps_of_service
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
@@ -126,7 +126,7 @@ def _values(call: Call, row: Service) -> Values:
         "condition": condition,
         "createIndex": row.create_index or None,
         "currentScale": _count_running(call, row) if runs_containers(row) else None,
-        "domainOptions": format_options(row.domains) or None,
+        "domainOptions": format_options(visible_domains(call, row)) or None,
         "domainWarnings": warnings or None,
         "domains": [format_domain(each) for each in row.domains],
         "environmentId": format_id("environment", row.stack_id),

@@ -91,16 +91,16 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
         return _not_ready(
             call, balancer
         ), f"the balancer {_BALANCER} is ready on no host{f': {trouble}' if trouble else ''}"
-    service = row.service
-    if not STATE_TRAITS[service.state].runs:
+    service, is_redirect = row.service, bool(row.domain.options.redirect)
+    if not is_redirect and not STATE_TRAITS[service.state].runs:
         return "inactive", f"service {service.name} is stopped"
-    if runs_containers(service) and not _is_served(call, service):
+    if not is_redirect and runs_containers(service) and not _is_served(call, service):
         why = describe_failure(call, service) or service.message
         return _not_ready(call, service), f"no container of {service.name} is ready{f': {why}' if why else ''}"
     if trouble:
         return "degraded", f"not served on every host: {trouble}"
     port = single_port(service.launch)
-    is_other = port not in (None, row.domain.port)
+    is_other = not is_redirect and port not in (None, row.domain.port)
     return "active", f"{service.name} exposes port {port}: does it listen on {row.domain.port}?" if is_other else None
 
 

@@ -10,6 +10,7 @@ import trio
 from node import commands as c
 from node.capabilities.redeploys.rollbacks import StackView
 from node.model import Container
+from node.state.rules.domains import target_ports
 from node.state.tables.health import is_container_ready
 
 MAX_CONCURRENT_PROBES = 16
@@ -25,7 +26,7 @@ def _new_ports(view: StackView, changes: Sequence[c.ServiceCommand]) -> Iterator
     for service in (view.services[each] for each in routed.keys() & (view.services.keys() - upgraded)):
         ready = (row for row in view.present(service) if is_container_ready(row) and row.address and not row.sidekick)
         if row := next((row for row in ready if view.state.hosts[row.host_id or 0].up), None):
-            ports = {each.port for each in routed[service.id]} - {each.port for each in service.domains}
+            ports = target_ports(routed[service.id]) - target_ports(service.domains)
             yield from ((row, port) for port in ports)
 
 

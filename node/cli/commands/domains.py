@@ -1,6 +1,6 @@
 """`domain`: the host names under which services are published with HTTPS."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -8,14 +8,27 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
+from node.cli.finding import require_domain_options
 from node.cli.lazy import CliGroup
 from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, clean, message_of
+from node.cli.passwords import read_password
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 DOMAIN = "NAME[:PORT][/PATH]"
 """The syntax of a domain argument, for help texts."""
+_OPTIONS = (
+    click.option("--allow", multiple=True, metavar="RANGE", help="Let only these addresses in; repeatable."),
+    click.option("--user", metavar="NAME", help="Require a login, and add this user or change the password."),
+    click.option("--password-stdin", is_flag=True, help="Read the user's password from standard input."),
+    click.option("--rate-limit", "rateLimit", type=int, metavar="N", help="Requests per minute for each visitor."),
+    click.option("--redirect", metavar="NAME", help="Redirect to this host name."),
+    click.option("--strip-prefix/--no-strip-prefix", "stripPrefix", default=None, help="Remove PATH from requests."),
+    click.option("--plain-http/--no-plain-http", "plainHttp", default=None, help="Serve HTTP without a redirect."),
+    click.option("--log-requests/--no-log-requests", "logRequests", default=None, help="Log in the balancer's log."),
+)
+"""The flags for a domain's options. Their parameters are named like the fields of the API."""
 
 
 @click.group("domain", cls=CliGroup, examples=("node domain add shop/web shop.example.com:8000", "node domain ls"))
@@ -26,6 +39,37 @@ def command() -> None:
 def _certificate_of(row: Json) -> str:
     state = str(row["certificateState"])
     return f"{state}, until {row['certificateExpiresAt'][:10]}" if state == "issued" else state
+
+
+def _describe_options(options: Json | None) -> str:
+    words = []
+    for name, value in (options or {}).items():
+        shown = [each.partition(":")[0] for each in value] if name == "basicAuth" else value
+        words.append(name if value is True else f"{name}={','.join(shown) if isinstance(shown, list) else shown}")
+    return " ".join(words)
+
+
+def _domain_options(function: Callable[..., None]) -> Callable[..., None]:
+    for option in reversed(_OPTIONS):
+        function = option(function)
+    return function
+
+
+def _read_options(session: ApiSession, user: str | None, password_stdin: bool, **flags: Any) -> Json:
+    """Return the options that the flags change, as fields of the API."""
+    changes = {name: value for name, value in flags.items() if value not in (None, ())}
+    if user is not None or password_stdin:
+        if not user or ":" in user:
+            raise click.UsageError("--user takes a name; the password comes from a prompt or --password-stdin")
+        changes["newUser"] = f"{user}:{read_password('Password', from_stdin=password_stdin, is_new=True)}"
+    if changes:
+        require_domain_options(session)
+    return changes
+
+
+def _options_body(service: Json, places: Iterable[str], changes: Json) -> Json:
+    old = service.get("domainOptions") or {}
+    return {"domainOptions": old | {each: old.get(each, {}) | changes for each in places}} if changes else {}
 
 
 def _targets(session: ApiSession) -> list[Json]:
@@ -70,6 +114,7 @@ def ls(session: ApiSession) -> None:
         Column("SOURCE", lambda row: row["source"], is_wide=True),
         Column("STATE", lambda row: row["state"], is_state=True),
         Column("CERTIFICATE", _certificate_of),
+        Column("OPTIONS", lambda row: _describe_options(row.get("options"))),
         Column(
             "MESSAGE", lambda row: "; ".join(filter(None, (message_of(row), row["certificateFailure"]))), is_whole=True
         ),
@@ -95,8 +140,9 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
     """
     new = [each for each in service.get("domains") or () if each not in known]
     for each in new:
-        scheme = "http" if (service.get("domainOptions") or {}).get(_domain_key(each), {}).get("plainHttp") else "https"
-        session.note(f"{scheme}://{_domain_key(each)} leads to port {each.partition(':')[2].partition('/')[0]}")
+        options = (service.get("domainOptions") or {}).get(_domain_key(each), {})
+        target = options.get("redirect") or f"port {each.partition(':')[2].partition('/')[0]}"
+        session.note(f"{'http' if options.get('plainHttp') else 'https'}://{_domain_key(each)} leads to {target}")
     if new:
         session.note(
             "next: point DNS at hosts of this environment, and open their ports 80 and 443; "
@@ -105,14 +151,20 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
 
 
 @command.command(
-    "add", examples=("node domain add shop/web shop.example.com:8000", "node domain add shop/api shop.example.com/api")
+    "add",
+    examples=(
+        "node domain add shop/web shop.example.com:8000",
+        "node domain add shop/api shop.example.com/api --strip-prefix",
+        "node domain add shop/web www.example.com --redirect example.com",
+    ),
 )
 @click.argument("service", shell_complete=complete_names("service"))
 @click.argument("domains", nargs=-1, required=True, metavar=f"{DOMAIN}...")
+@_domain_options
 @wait_options()
 @connection_options()
 @pass_session
-def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
+def add(session: ApiSession, /, service: str, domains: tuple[str, ...], **flags: Any) -> None:
     """Publish a service under more domains, or change a domain's port; its containers stay.
 
     PORT is the port that the containers listen on. If the service exposes or publishes exactly one port, that is the
@@ -121,9 +173,60 @@ def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
     found = session.find("service", service)
     known, places = found.row.get("domains") or (), set(map(_domain_key, domains))
     wanted = [*(each for each in known if _domain_key(each) not in places), *domains]
-    changed = session.client.put(session.path("service", found.id), {"domains": wanted})
+    options = _options_body(found.row, places, _read_options(session, **flags))
+    changed = session.client.put(session.path("service", found.id), {"domains": wanted, **options})
     session.printer.one(changed, f"{found.names[0]} has {', '.join(changed['domains'])}")
     announce_domains(session, changed, known)
+
+
+def _find_domains(session: ApiSession, domains: Sequence[str], verb: str) -> dict[str, Json]:
+    """Return the API's JSON for domains, by `_domain_key`. Raises CliError if one is missing or comes from a label."""
+    rows = {_domain_key(row["url"]): row for row in session.list("domain")}
+    places = dict.fromkeys(map(_domain_key, domains))
+    for place in places:
+        if place not in rows:
+            raise CliError(f"no domain {clean(place[:100])!r}{session.where}", None, "see `node domain ls`")
+        if rows[place]["source"] == "label":
+            try_ = "upgrade its service without that label, or with traefik.enable=false"
+            raise CliError(f"{place} cannot be {verb} here", "it comes from a label for Traefik", try_)
+    return {place: rows[place] for place in places}
+
+
+@command.command(
+    "update",
+    examples=(
+        "node domain update shop.example.com/admin --allow 203.0.113.0/24 --user ann",
+        "node domain update shop.example.com --rate-limit 600 --log-requests",
+    ),
+)
+@click.argument("domain", metavar="NAME[/PATH]")
+@_domain_options
+@click.option("--allow-all", is_flag=True, help="Let all addresses in again.")
+@click.option("--rm-user", multiple=True, metavar="NAME", help="Remove a user; without users there is no login.")
+@wait_options()
+@connection_options()
+@pass_session
+def update(session: ApiSession, /, domain: str, allow_all: bool, rm_user: tuple[str, ...], **flags: Any) -> None:
+    """Change the options of a domain; its other options and its containers stay.
+
+    --allow replaces the list of addresses. A limit of 0 or an empty name removes that option.
+    """
+    ((place, row),) = _find_domains(session, [domain], "changed").items()
+    if allow_all and flags["allow"]:
+        raise click.UsageError("give either --allow or --allow-all")
+    changes = _read_options(session, **flags) | ({"allow": None} if allow_all else {})
+    service = session.client.get(path := session.path("service", row["serviceId"]))
+    if rm_user:
+        old = (service.get("domainOptions") or {}).get(place, {}).get("basicAuth", ())
+        users = {each.partition(":")[0]: each for each in old}
+        if missing := set(rm_user) - users.keys():
+            raise CliError(f"{place} has no user {clean(min(missing))}", None, "see `node domain ls`")
+        changes["basicAuth"] = [each for name, each in users.items() if name not in rm_user]
+    if not changes:
+        raise click.UsageError("nothing to change: give an option such as --allow")
+    session.client.put(path, _options_body(service, [place], changes))
+    row = session.client.get(session.path("domain", row["id"]))
+    session.printer.one(row, f"{place} has {_describe_options(row.get('options')) or 'no options: it is open to all'}")
 
 
 @command.command("rm", examples=("node domain rm shop.example.com", "node domain rm shop.example.com/api"))
@@ -133,15 +236,8 @@ def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
 @pass_session
 def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
     """Stop publishing domains; their services stay."""
-    rows = {_domain_key(row["url"]): row for row in session.list("domain")}
-    places = dict.fromkeys(map(_domain_key, domains))
-    for place in places:
-        if place not in rows:
-            raise CliError(f"no domain {clean(place[:100])!r}{session.where}", None, "see `node domain ls`")
-        if rows[place]["source"] == "label":
-            try_ = "upgrade its service without that label, or with traefik.enable=false"
-            raise CliError(f"{place} cannot be removed here", "it comes from a label for Traefik", try_)
-    for place in places:
+    rows = _find_domains(session, domains, "removed")
+    for place in rows:
         path = session.path("service", rows[place]["serviceId"])
         session.client.put(
             path, {"domains": [each for each in session.client.get(path)["domains"] if _domain_key(each) != place]}

@@ -16,7 +16,7 @@ from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
 from node.cli.compose.routing import networks_body, routing_body, routing_fields, rules_body, strip_type_and_nulls
 from node.cli.errors import CliError
-from node.cli.finding import check_isolated
+from node.cli.finding import check_isolated, require_domain_options
 from node.cli.inputs import read_restart
 from node.cli.names import REMOVAL_STATES
 from node.cli.releasing import list_releases
@@ -25,7 +25,7 @@ from node.compose.plan import STOPPED, PlanError, PlanOptions, RunningService, R
 from node.compose.project import ComposeService, Project, named_volumes, with_names
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
-from node.state.traffic.domains import DomainSource
+from node.state.traffic.domains import DomainSource, format_options
 from node.state.units import launches_of
 
 Json = dict[str, Any]
@@ -236,6 +236,8 @@ class RemoteStack:
         self._cache_row(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body))
 
     def _routing(self, service: ComposeService) -> Json:
+        if format_options(service.config.domains):
+            require_domain_options(self.session)
         return routing_body(service, self._certificates if service.routes.all_certificates else {})
 
     def route(self, name: str, service: ComposeService) -> None:

@@ -1,7 +1,7 @@
 """Validates the domains of services, whose names and paths end up in HAProxy's configuration and in certificates."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
@@ -12,6 +12,11 @@ MAX_DOMAINS = 32
 """Maximum number of domains per service."""
 MAX_NAME, MAX_PATH = 253, 255
 """Maximum lengths of a domain's host name and of its URL path, in characters."""
+MAX_RANGES, MAX_USERS, MAX_RATE = 64, 16, 1_000_000
+"""Limits on a domain's options `allow`, `basic_auth` and `rate_limit`."""
+_USER = re.compile(r"[A-Za-z0-9_.@-]{1,64}:\$2[aby]\$0[4-6]\$[A-Za-z0-9./]{53}")
+"""A user with a bcrypt hash. HAProxy blocks a thread to verify it, for about 4 ms at the highest cost allowed here."""
+_SITE = re.compile(r"(?:https?://)?([a-z0-9.-]{1,253})(?::[0-9]{1,5})?")
 _NAME = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z][a-z0-9-]{0,62}(?<!-)")
 _PATH = re.compile(r"(?:/[A-Za-z0-9._~-]+)+/?")
 _TCP_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:/tcp)?", re.IGNORECASE)
@@ -36,7 +41,36 @@ def find_domain_fault(domain: Domain) -> str | None:
         return f"expected a port from 1 to {LAST_PORT} for {domain.name}, got {domain.port}"
     if domain.path and (len(domain.path) > MAX_PATH or not _PATH.fullmatch(domain.path)):
         return f"expected a path of letters, digits and . _ ~ - such as /api, got {domain.path[:80]!a}"
+    try:
+        _check_options(domain)
+    except ValueError as error:
+        return f"{domain.name}{domain.path}: {error}"
     return None
+
+
+def _check_options(domain: Domain) -> None:
+    options, users = domain.options, domain.options.basic_auth
+    if len(options.allow) > MAX_RANGES or len(users) > MAX_USERS:
+        raise ValueError(f"a domain has at most {MAX_RANGES} allowed ranges and {MAX_USERS} users")
+    for text in options.allow:
+        parse_network(text)
+    if not all(map(_USER.fullmatch, users)) or len({each.partition(":")[0] for each in users}) < len(users):
+        raise ValueError(
+            "expected each user once, with a name of letters, digits and . _ @ - and a bcrypt hash of cost 4 to 6, "
+            "as from `htpasswd -nB NAME`; in a compose file, write $$ for $"
+        )
+    if not 0 <= options.rate_limit <= MAX_RATE:
+        raise ValueError(f"expected a limit of at most {MAX_RATE} requests per minute, got {options.rate_limit}")
+    site = _SITE.fullmatch(options.redirect)
+    if options.redirect and not (site and _NAME.fullmatch(site[1]) and site[1] != domain.name):
+        raise ValueError(f"expected another host name to redirect to, without a path, got {options.redirect[:80]!a}")
+    if options.strip_prefix and not domain.path:
+        raise ValueError("it has no path to strip")
+
+
+def target_ports(domains: Iterable[Domain]) -> set[int]:
+    """Return the ports of containers to which domains lead. A redirect leads to none."""
+    return {each.port for each in domains if not each.options.redirect}
 
 
 def route_of(domain: Domain) -> tuple[str, str]:

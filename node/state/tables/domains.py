@@ -22,6 +22,8 @@ from node.state.txn import Txn
 
 MAX_ENVIRONMENT_DOMAINS = 500
 """Maximum number of domains per environment; every host renders a rule and decrypts a key for each."""
+MAX_ENVIRONMENT_USERS = 256
+"""Maximum number of users of all domains of an environment; HAProxy computes a hash for each at every reload."""
 MAX_WAITERS_PER_COMMAND = 64
 """Maximum number of services, among those waiting for a taken name, that are retried when a command frees names."""
 
@@ -112,6 +114,22 @@ def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
     if len(row.domains) > len(known) and txn.domain_claims.counts[row.environment_id] > MAX_ENVIRONMENT_DOMAINS:
         message = f"an environment has at most {MAX_ENVIRONMENT_DOMAINS} domains: remove some, see `node domain ls`"
         raise RefusedError("MaxLimitExceeded", message, "domains")
+    if _count_users(row.domains) and _room_for_users(txn, row) < 0:
+        message = f"the domains of an environment have at most {MAX_ENVIRONMENT_USERS} users: remove some"
+        raise RefusedError("MaxLimitExceeded", message, "domainOptions")
+
+
+def _holders(txn: Txn, environment_id: int) -> Iterable[Service]:
+    ids = {each for key, own in txn.domain_claims.holders.items() if key[0] == environment_id for each in own}
+    return (txn.table(Service)[each] for each in ids)
+
+
+def _room_for_users(txn: Txn, row: Service) -> int:
+    return MAX_ENVIRONMENT_USERS - sum(_count_users(claimed_by(each)) for each in _holders(txn, row.environment_id))
+
+
+def _count_users(domains: Iterable[Domain]) -> int:
+    return sum(len(each.options.basic_auth) for each in domains)
 
 
 def _other_holders(txn: Txn, row: Service, name: str) -> Iterable[Service]:

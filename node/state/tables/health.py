@@ -17,6 +17,7 @@ from node.model import Container, Done, Health, Host, RefusedError, Service, Ser
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.resources.volumes import may_lose_data, sources_of
+from node.state.rules.domains import target_ports
 from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
@@ -170,9 +171,9 @@ def readiness_ports(stack: Stack, service: Service) -> list[int]:
     if release is None or service.id not in release.watched or launch.network_mode != "managed":
         return []
     if not (launch.health_check or launch.health_cmd):
-        return sorted({each.port for each in (*service.domains, *service.label_domains)})
+        return sorted(target_ports((*service.domains, *service.label_domains)))
     good = (one.settings for each in stack.good_releases[:1] for one in each.services if one.id == service.id)
-    return sorted({each.port for each in service.domains} - {one.port for each in good for one in each.domains or ()})
+    return sorted(target_ports(service.domains) - target_ports(one for each in good for one in each.domains or ()))
 
 
 def _next_ready_port(txn: Txn, row: Container, after: int) -> int | None:

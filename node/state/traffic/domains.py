@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from hashlib import sha256
 from typing import Any, Literal
 
 import msgspec
@@ -62,6 +63,15 @@ def format_options(domains: Iterable[Domain]) -> dict[str, dict[str, Any]]:
     """Return the API field `domainOptions`: the options that are set, by `name[/path]`."""
     found = {each.name + each.path: each.options for each in domains if each.options != NO_OPTIONS}
     return msgspec.json.decode(msgspec.json.encode(found), type=dict[str, dict[str, Any]])
+
+
+def without_hashes(domain: Domain) -> Domain:
+    """Return a domain with fingerprints for its password hashes. They lack the salt, so they confirm no guess."""
+    users = tuple(
+        f"{each.partition(':')[0]}:hidden-{sha256(each.encode()).hexdigest()[:12]}" if "$" in each else each
+        for each in domain.options.basic_auth
+    )
+    return msgspec.structs.replace(domain, options=msgspec.structs.replace(domain.options, basic_auth=users))
 
 
 def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple[Domain, ...]:

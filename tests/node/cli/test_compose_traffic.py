@@ -226,6 +226,22 @@ def test_options_of_a_domain_follow_the_files_and_outlive_other_domains(
     assert not services(served)["web"].domains[0].options.plain_http
 
 
+ANN = f"ann:$2y$05${'s' * 53}"
+CLOSED = "services: {web: {image: a, x-corral: {domains: [{domain: a.example, allow: ['::1'], basic_auth: ['USER']}]}}}"
+CLOSED = CLOSED.replace("USER", ANN.replace("$", "$$"))
+
+
+def test_files_have_hashes_that_no_diff_shows_and_no_empty_restrictions(
+    deploy: Deploy, compose: Compose, served: Served
+) -> None:
+    deploy(CLOSED)
+    assert (services(served)["web"].domains[0].options.basic_auth, compose("diff").code) == ((ANN,), 0)
+    write(CLOSED.replace("sss'", "ssx'"))
+    assert ("ann:hidden" in compose("diff").out, "sss" in compose("diff").out) == (True, False)
+    assert "allow is empty" in refusal(served, CLOSED.replace("['::1']", "$UNSET"))
+    assert "htpasswd" in refusal(served, CLOSED.replace("$$05", "$$12"))
+
+
 def test_built_in_balancer_is_listed_and_not_exported(compose: Compose, typed: Typed) -> None:
     write("web: {image: a, x-corral: {domains: [shop.example.com]}}")
     lines(compose("up -d"))

@@ -2,7 +2,7 @@
 
 User input enters a line only through `_escape`, and a map only if it matches `_PLAIN`. The exception is the custom
 sections, which require a privilege. Files are named by content hash, so a new configuration never changes what the old
-one reads. Pure.
+one reads. The rules for the options of domains come from `edge`. Pure.
 
 The *targets* are the containers that get traffic; the *layout* is everything else, such as ports and routes.
 """
@@ -135,10 +135,10 @@ def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyCo
     for listener in layout.listeners:
         head += _frontend(listener, layout, served, maps)
     if layout.is_built_in:
-        head.append(_BUILT_IN)
+        head += (_BUILT_IN, *edge.render_shared(layout))
     if any(not is_address(server.address) for backend in layout.backends for server in backend.external):
         head += ["resolvers names", "    parse-resolv-conf"]
-    backends = {backend.name: list(_backend(backend, layout)) for backend in layout.backends}
+    backends = {backend.name: list(_backend(backend, layout, maps)) for backend in layout.backends}
     digest, lines = digest_of((head, backends)), head
     for name, section in backends.items():
         lines += section
@@ -172,6 +172,7 @@ def _frontend(
         yield "    option idle-close-on-response"
         add_list = partial(_add_file, maps, kind="list")
         yield from edge.render_visitor(layout, add_list) if layout.is_built_in else ["    option forwardfor"]
+        yield from edge.render_log(layout)
         if layout.is_built_in and _TOKEN.fullmatch(layout.thumbprint):
             yield _CHALLENGE.format(layout.thumbprint)
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
@@ -183,6 +184,7 @@ def _frontend(
         detour = f"    use_backend to_relay_{listener.port} unless may_repeat || {{ stopping }}"
         yield from _routing(listener.routes, maps, detour)
         yield _RELAY.format(port=listener.port)
+        yield from edge.render_log(layout)
     yield from _routing(listener.routes, maps)
 
 
@@ -234,10 +236,10 @@ def _condition(route: HostRoute) -> str:
     return f"{host} {path}".strip()
 
 
-def _backend(backend: Backend, layout: BalancerLayout) -> Iterator[str]:
+def _backend(backend: Backend, layout: BalancerLayout, maps: dict[str, str]) -> Iterator[str]:
     yield f"backend {backend.name}"
     yield f"    mode {'http' if backend.is_http else 'tcp'}"
-    yield from edge.render_options(backend, layout)
+    yield from edge.render_options(backend, layout, partial(_add_file, maps, kind="list"))
     if backend.is_http and layout.stickiness is not None:
         yield f"    cookie {_cookie(layout.stickiness)} dynamic"
         yield f"    dynamic-cookie-key {layout.cookie_key}"

@@ -8,6 +8,7 @@ validated all texts that get here.
 from collections.abc import Callable, Iterator, Sequence
 
 from node.capabilities.balancers.plan.layout import Backend, BalancerLayout
+from node.state.rules.domains import parse_network
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT
 from node.state.traffic.proxies import MAX_HOPS
 
@@ -19,6 +20,52 @@ _HEADERS = """\
     http-request set-header X-Forwarded-For %[src]
     http-request set-header X-Real-IP %[src]"""
 """Strips forwarding headers sent by clients: applications trust them, and some read `_` as `-`."""
+_TABLES = {
+    "visits": "size 100k expire 2m store http_req_rate(1m)",
+    "logins": "size 10k expire 1h",
+    "login_failures": "size 10k expire 20s store http_req_rate(10s)",
+    "login_hashes": "size 1 expire 2s store http_req_rate(1s)",
+}
+"""The stick tables that all domains share, so that their memory is bounded."""
+_VISITOR = "src,ipmask(32,64),concat(/)"
+_TOO_MANY = 'http-request return status 429 content-type text/plain string "Too many requests.\\n" hdr Retry-After'
+_LOGIN = """\
+    http-request auth realm {realm} unless {{ req.fhdr(authorization) -m found }}
+    {too_many} 10 if {{ {visitor},sha1,table_http_req_rate(login_failures) ge 10 }}
+    http-request set-var(txn.login) req.fhdr(authorization,1),sha2,hex
+    http-request set-var(txn.login) {visitor},concat({name},txn.login),sha1
+    acl is_known var(txn.login),in_table(logins)
+    {too_many} 1 if !is_known {{ str(all),sha1,table_http_req_rate(login_hashes) ge 25 }}
+    http-request track-sc2 str(all),sha1 table login_hashes unless is_known
+    http-request set-var(txn.is_user) bool(1) if is_known || {{ http_auth({name}) }}
+    http-request track-sc1 var(txn.login) table logins if {{ var(txn.is_user) -m found }}
+    http-request track-sc1 {visitor},sha1 table login_failures unless {{ var(txn.is_user) -m found }}
+    http-request auth realm {realm} unless {{ var(txn.is_user) -m found }}"""
+"""Basic authentication. Each bcrypt hash blocks a thread, so hashes are rationed and right passwords are cached.
+
+The cache is per visitor, or strangers could test guesses against it without using up their ration.
+"""
+_LOG = """\
+    log stdout format raw daemon notice
+    log-format '%ci %HM %[var(txn.domain)]%HPO %ST %B %Ta'
+    http-request set-log-level silent"""
+"""Logs only the requests whose backend raises their level. Failed handshakes stay below `notice`."""
+
+
+def render_shared(layout: BalancerLayout) -> Iterator[str]:
+    """Yield the stick tables and user lists to which the rules of backends refer."""
+    if any(each.options.basic_auth or each.options.rate_limit for each in layout.backends):
+        yield from (f"backend {name}\n    stick-table type binary len 20 {rest}" for name, rest in _TABLES.items())
+    for backend in layout.backends:
+        if users := backend.options.basic_auth:
+            yield f"userlist {backend.name}"
+            yield from ("    user {} password '{}'".format(*each.split(":")) for each in users)
+
+
+def render_log(layout: BalancerLayout) -> Iterator[str]:
+    """Yield the lines with which a frontend logs requests, if a domain asks for that."""
+    if any(each.options.log_requests for each in layout.backends):
+        yield _LOG
 
 
 def render_visitor(layout: BalancerLayout, add_list: ListWriter) -> Iterator[str]:
@@ -46,8 +93,28 @@ def render_scheme(layout: BalancerLayout) -> Iterator[str]:
         yield f"    http-request set-header X-Forwarded-Port {port} if {{ var(txn.scheme) -m str {scheme} }}"
 
 
-def render_options(backend: Backend, layout: BalancerLayout) -> Iterator[str]:
+def render_options(backend: Backend, layout: BalancerLayout, add_list: ListWriter) -> Iterator[str]:
     """Yield the rules with which a backend enforces the options of its domain."""
-    options = backend.options
+    domain, options = backend.domain, backend.options
+    if domain and options.log_requests:
+        yield f"    http-request set-var(txn.domain) str({domain.name})"
+        yield "    http-request set-log-level notice"
     if layout.header_proxies and not options.plain_http:
         yield "    http-request redirect scheme https code 308 unless { req.hdr(x-forwarded-proto) -m str https }"
+    if options.allow:
+        ranges = [str(parse_network(each)) for each in options.allow]
+        unlisted = [each for each in layout.gateways if f"{each}/32" not in ranges]
+        yield f"    http-request deny if !{{ src -f {add_list(ranges)} }} || {{ src -f {add_list(unlisted)} }}"
+    if options.rate_limit:
+        yield f"    http-request track-sc0 {_VISITOR},concat({backend.name}),sha1 table visits"
+        yield f"    {_TOO_MANY} 60 if {{ sc0_http_req_rate gt {options.rate_limit} }}"
+    if domain and options.basic_auth:
+        yield _LOGIN.format(name=backend.name, realm=domain.name, visitor=_VISITOR, too_many=_TOO_MANY)
+    if domain and options.strip_prefix:
+        prefix = domain.path.rstrip("/")
+        # Whole segments only: `/apiadmin` would otherwise get around a route for `/api/admin`.
+        yield f"    http-request deny deny_status 404 unless {{ path,concat(/) -i -m beg {prefix}/ }}"
+        yield f"    http-request set-path /%[path,bytes({len(prefix) + 1})]"
+        yield f"    http-request set-header X-Forwarded-Prefix {prefix}"
+    if site := options.redirect:
+        yield f"    http-request redirect prefix {site if '://' in site else f'https://{site}'} code 308"

@@ -121,7 +121,7 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
         listeners |= _built_in(routes if proxies.by_header else _plain_routes(routes, backends), routes)
     used = {route.backend for each in listeners.values() for route in each.routes}
     ordered = [backends[name] for name in sorted(backends.keys() & used)]
-    needs_gateways = any(proxies)
+    needs_gateways = any(proxies) or any(each.options.allow for each in ordered)
     external = share_servers([finder.external_servers(each.sources) for each in ordered])
     return BalancerLayout(
         listeners=tuple(listeners[port] for port in sorted(listeners)),
@@ -213,7 +213,8 @@ def _with_options(
             yield replace(route, backend=CLOSED)
         else:
             name = f"http_{digest_of(route)}"
-            backends[name] = replace(backends[route.backend], name=name, domain=domain)
+            sources = () if domain.options.redirect else backends[route.backend].sources
+            backends[name] = Backend(name, True, sources, domain=domain)
             yield replace(route, backend=name)
 
 

@@ -762,6 +762,7 @@ export interface Domain extends Resource {
   readonly certificateState: "pending" | "private" | "issued";
   readonly environmentId: string;
   readonly name: string;
+  readonly options: DomainOptions | null;
   readonly path: string | null;
   readonly port: number;
   readonly serviceId: string;
@@ -774,7 +775,14 @@ export interface Domain extends Resource {
 }
 
 export interface DomainOptions extends Resource {
+  readonly allow: readonly string[] | null;
+  readonly basicAuth: readonly string[] | null;
+  readonly logRequests: boolean | null;
+  readonly newUser: string | null;
   readonly plainHttp: boolean | null;
+  readonly rateLimit: number | null;
+  readonly redirect: string | null;
+  readonly stripPrefix: boolean | null;
 }
 
 export interface EnableSecondFactorInput extends Resource {

@@ -9,6 +9,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from node.auth.passwords import hash_for_haproxy
 from node.capabilities.domains.acme.internet import AcmeNetwork
 from node.model import Domain, DomainIssuer, DomainOptions, State
 from node.state.traffic.proxies import visitor_address
@@ -20,6 +21,7 @@ pytestmark = [pytest.mark.tier(2), pytest.mark.skipif(not PROGRAM, reason="needs
 CDN, CLOUD, GATEWAY, STRANGER = "127.1.0.9", "127.2.0.9", "127.1.1.1", "127.3.0.9"
 PROXIES = f"127.1.0.0/16, 2001:db8:c::/48 proxy-protocol:{CLOUD}"
 POST, SECURE = ("-d", ""), ("-H", "X-Forwarded-Proto: https")
+ANN, LOGIN = f"ann:{hash_for_haproxy('sécret:1')}", ("-u", "ann:sécret:1")
 CHALLENGE = "/.well-known/acme-challenge/token"
 
 
@@ -106,3 +108,85 @@ async def test_check_of_a_name_follows_a_cdn_to_https_but_to_no_other_name(name:
         network = AcmeNetwork(partial(resolve_to, [CDN]), port=port, secure_port=rig.ports[443])
         network.tls_context = partial(ssl.create_default_context, cadata=state.certificates[1].cert)
         assert await network.check(name, "token", "print") == {CDN: name == "a.test"}
+
+
+@pytest.mark.parametrize("proxies", ["", PROXIES])
+async def test_no_spelling_relay_or_used_connection_gets_around_an_allow_list(proxies: str, program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(site(rig, "/admin", proxies, allow=("127.1.0.0/16", "::1"), plain_http=True))
+        tricks = [
+            *((f"https://a.test{path}",) for path in ("/admin", "//%41dmin", "/;x/admin", "/\\admin")),
+            ("https://b.test/admin", "-H", "Host: A.test.:443"),
+            ("http://a.test/admin", *forwarded(CDN), "-H", f"X-Real-IP: {CDN}"),
+        ]
+        requests = [("https://b.test",), ("https://a.test",), *tricks, *((*each, *POST) for each in tricks)]
+        for source, status in ((STRANGER, 403), (GATEWAY, 403), (CDN, 200)):
+            assert await statuses(rig, source, *requests) == [200, 200, *[status] * 12]
+
+
+async def test_allow_list_goes_by_the_visitor_and_leaves_challenges_open(program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(site(rig, allow=("2001:db8:1::/48", GATEWAY), basic_auth=(ANN,)))
+        visitors = [("https://a.test", *POST, *forwarded(each)) for each in ("2001:db8:1::1", "2001:db8:2::1", GATEWAY)]
+        assert await statuses(rig, CDN, *visitors) == [401, 403, 401]
+        assert await statuses(rig, STRANGER, *((f"{s}://a.test{CHALLENGE}",) for s in ("http", "https"))) == [200, 200]
+
+
+async def test_login_is_checked_for_each_request_and_route(program: str) -> None:
+    async with rigged(program) as rig:
+        state = site(rig, basic_auth=(ANN,))
+        own, other = state.services[1].domains
+        other = replace(other, options=DomainOptions(basic_auth=(f"ann:{hash_for_haproxy('other')}",)))
+        await rig.start(serving(state, 1, A, domains=(own, other)))
+        tries = [("https://a.test", *each) for each in (LOGIN, (*LOGIN, *POST), (), POST, *[("-u", "ann:x")] * 2)]
+        assert await statuses(rig, STRANGER, *tries, ("https://b.test", *LOGIN)) == [200, 200, *[401] * 5]
+        await rig.follow(serving(state, 1, A, domains=(replace(own, options=other.options),)))
+        assert await statuses(rig, STRANGER, tries[0]) == [401]
+
+
+async def test_wrong_passwords_are_rationed_and_lock_out_nobody_who_is_logged_in(program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(site(rig, basic_auth=(ANN,)))
+        right, wrong = ("https://a.test", *LOGIN), ("https://a.test", "-u", "ann:x")
+        assert await statuses(rig, CDN, *[right] * 60) == [200] * 60
+        assert await statuses(rig, STRANGER, *[wrong] * 11, right) == [*[401] * 10, 429, 429]
+        *crowd, last = await statuses(rig, CDN, *((*wrong, *forwarded(f"192.0.2.{n}")) for n in range(200)), right)
+        assert (set(crowd), last) == ({401, 429}, 200)
+
+
+async def test_limit_counts_each_request_once_and_ipv6_by_its_network(program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(site(rig, rate_limit=2))
+        for same in ("192.0.2.1", "192.0.2.2", "2001:db8:0:1::{}", "2001:db8:0:2::{}"):
+            three = (("https://a.test", *forwarded(same.format(n)), *more) for n, more in enumerate((POST, (), POST)))
+            assert await statuses(rig, CDN, *three, ("https://b.test", *forwarded(same.format(1)))) == [
+                200,
+                200,
+                429,
+                200,
+            ]
+
+
+async def test_prefix_is_stripped_once_and_a_redirect_keeps_path_and_query(program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(site(rig, "/api", strip_prefix=True))
+        got = await curl(rig, CDN, *((f"https://a.test{each}", *POST) for each in ("/api", "/api/?a", "/API/api/X?a")))
+        assert re.findall(r"POST (\S+)", got) == ["/", "/?a", "/api/X?a"]
+        assert await statuses(rig, CDN, ("https://a.test/apiadmin",), ("https://a.test/%61pi/x",)) == [404, 404]
+        await rig.follow(site(rig, redirect="b.test"))
+        assert "location: https://b.test/x?y\r\n" in await curl(rig, CDN, ("https://a.test/x?y",))
+
+
+async def test_route_that_services_share_with_different_options_is_closed() -> None:
+    async with rigged() as rig:
+        await rig.start(serving(site(rig, basic_auth=(ANN,)), 2, A, domains=(Domain(name="a.test"),)))
+        assert "in conflict.\n<503>" in await curl(rig, CDN, ("https://a.test", *LOGIN))
+
+
+async def test_requests_are_logged_once_without_secrets(program: str, capfd: pytest.CaptureFixture[str]) -> None:
+    async with rigged(program) as rig:
+        await rig.start(site(rig, basic_auth=(ANN,), log_requests=True))
+        own = ("https://a.test/x?token", *forwarded("192.0.2.1"))
+        await curl(rig, CDN, own, (*own, *LOGIN, *POST), ("https://unknown.test",), ("https://b.test", *POST))
+    lines = [each.rsplit(" ", 2)[0] for each in capfd.readouterr().out.splitlines()]
+    assert lines == ["192.0.2.1 GET a.test/x 401", "192.0.2.1 POST a.test/x 200"]

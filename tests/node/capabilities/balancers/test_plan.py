@@ -17,6 +17,7 @@ from node.model import (
     ContainerStatus,
     Domain,
     DomainIssuer,
+    DomainOptions,
     ExternalTarget,
     HealthCheck,
     PortRule,
@@ -98,7 +99,27 @@ def _built_in() -> State:
     return balancing(replace(state, domain_issuers={1: issuer}), is_built_in=True)
 
 
-@pytest.mark.parametrize(("name", "state"), [("rules", _rules()), ("built-in", _built_in())])
+def _with_options(**fields: Any) -> State:
+    users = (f"ann:$2y$05${'.' * 53}",)
+    closed = DomainOptions(allow=("10.0.0.0/8",), basic_auth=users, rate_limit=60, strip_prefix=True, log_requests=True)
+    domains = (
+        Domain(name="a.example"),
+        Domain(name="a.example", path="/admin", options=replace(closed, **fields)),
+        Domain(name="www.a.example", options=DomainOptions(plain_http=True, redirect="a.example")),
+    )
+    settings = {"trusted.proxies": "192.0.2.0/24 proxy-protocol:2001:db8::1"}
+    return replace(serving(_built_in(), 1, "10.42.1.2", domains=domains), settings=settings)
+
+
+@pytest.mark.parametrize("text", ["a.example\n", "::1%\nx", "%[env(A)].example", f"a:$2y$31${'.' * 53}"])
+def test_route_with_an_invalid_option_is_closed(text: str) -> None:
+    for state in (_with_options(allow=(text,)), _with_options(basic_auth=(text,)), _with_options(redirect=text)):
+        assert "a.example/admin closed\n" in "".join(rendered(state).maps.values())
+
+
+@pytest.mark.parametrize(
+    ("name", "state"), [("options", _with_options()), ("rules", _rules()), ("built-in", _built_in())]
+)
 def test_configuration_is_the_golden_one(name: str, state: State) -> None:
     config, file = rendered(state), GOLDEN / f"{name}.cfg"
     text = config.text + "".join(f"\n# {name}\n{content}" for name, content in config.maps.items())

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from node import commands as c
-from node.model import BalancerConfig, Domain, LaunchConfig, Refused, Service, StackFiles, State
+from node.model import BalancerConfig, Domain, DomainOptions, LaunchConfig, Refused, Service, StackFiles, State
 from node.plan.leader.built_in_balancers import GRACE_MS
 from node.plan.leader.rounds import Planner
 from node.state import apply
@@ -199,3 +199,12 @@ def test_restricted_members_do_not_wait_for_the_ports_of_the_built_in_balancer()
         assert "port 443" in refusal(state, command)
     done(state, c.UpgradeService(id=2, launch=launch(ports=("443:443/udp", "8080:80")), is_restricted=True))
     done(state, c.RemoveService(id=2, is_restricted=True))
+
+
+def with_users(count: int) -> tuple[Domain, ...]:
+    options = DomainOptions(basic_auth=tuple(f"u{n}:$2y$05${'.' * 53}" for n in range(16)))
+    return tuple(Domain(name=f"n{n}.of{count}.example", options=options) for n in range(count))
+
+
+def test_users_of_an_environment_are_bounded() -> None:
+    assert "at most 256 users" in refusal(site(domains=with_users(16)), create(2, *with_users(1)))
