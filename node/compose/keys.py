@@ -108,7 +108,10 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     },
     "service.x-corral.domains": {
         **_honoured("domain", "`NAME[:PORT][/PATH]`"),
-        **_honoured("plain_http allow basic_auth rate_limit redirect strip_prefix log_requests", "see docs/traffic.md"),
+        **_honoured(
+            "plain_http allow basic_auth rate_limit redirect strip_prefix log_requests certificate",
+            "see docs/traffic.md",
+        ),
     },
     "service.x-corral.backup": _honoured("every keep mode command", "applied by every `up`, without a restart"),
     "service.build": {

@@ -57,7 +57,7 @@ _DOMAIN_OPTIONS: Mapping[str, Callable[[Value], Any]] = {
     **dict.fromkeys(("plain_http", "strip_prefix", "log_requests"), values.boolean),
     **dict.fromkeys(("allow", "basic_auth"), values.texts),
     "rate_limit": values.integer,
-    "redirect": values.text,
+    **dict.fromkeys(("redirect", "certificate"), values.text),
 }
 
 

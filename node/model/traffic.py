@@ -80,6 +80,8 @@ class DomainOptions(
     """Whether the domain's path is removed from the requests."""
     log_requests: bool = False
     """Whether requests are written to the balancer's log."""
+    certificate: str = ""
+    """The name of the uploaded certificate that is served for the host name and all its paths; empty: order one."""
 
 
 NO_OPTIONS = DomainOptions()

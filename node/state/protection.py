@@ -23,6 +23,7 @@ from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.rules.published import wanted_ports
 from node.state.traffic import endpoints
 from node.state.traffic.balancers import certificate_ids
+from node.state.traffic.certificates import names_served_with
 from node.state.traffic.domains import HTTPS_PORT, backend_service_ids, is_built_in_balancer
 from node.state.traffic.selectors import label_keys, matches, selector_keys
 from node.state.units import launches_of
@@ -346,6 +347,7 @@ class Protection(msgspec.Struct, frozen=True):
         yield from self._selector_objections(state, written)
         yield from self._port_objections(written)
         yield from _backup_objections(written)
+        yield from _certificate_objections(state, written)
 
     def _port_objections(self, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
         """Object to waiting for a port of the built-in balancer; who has one already may give it up."""
@@ -366,6 +368,19 @@ class Protection(msgspec.Struct, frozen=True):
                 if is_found and not matches(selector, before):
                     detail = f"{_title(state, self.reasons[asset])} sends traffic to services with {selector[:60]}"
                     yield Objection(f"a selected label: {detail}", f"{detail}: use another label, or {ASK}", "labels")
+
+
+def _certificate_objections(state: State, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
+    """Object to choosing or replacing a domain's certificate: if HAProxy refused it, no domain could change."""
+
+    def chosen(row: object) -> set[tuple[str, str]]:
+        domains = row.domains if isinstance(row, Service) else ()
+        return {(each.name, each.options.certificate) for each in domains if each.options.certificate}
+
+    for old, new in written:
+        if chosen(new) - chosen(old) or (isinstance(old, m.Certificate) and names_served_with(state.services, old)):
+            detail = f"your role restricted cannot choose or change the certificate of a domain: {ASK}"
+            yield Objection("an uploaded certificate for a domain", detail)
 
 
 def _backup_objections(written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:

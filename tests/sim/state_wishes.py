@@ -362,7 +362,11 @@ FOOLISH_FIELDS: dict[str, Sequence[Any]] = {
     **dict.fromkeys(("scale", "number", "api_port", "service_id", "stack_id", "host_id"), FOOLISH_NUMBERS),
     "launch": FOOLISH_LAUNCHES,
     "who": ("x" * 70_000, "é" * 100),
-    "domains": ((Domain(name="*"),), DOMAINS[0] * 2),
+    "domains": (
+        (Domain(name="*"),),
+        (Domain(name="c.example", options=DomainOptions(certificate="web")),),
+        DOMAINS[0] * 2,
+    ),
     "uuid": ("u", "u"),
     "image": ("", "a b"),
     "username": ("x" * 5000,),

@@ -31,12 +31,14 @@ from node.capabilities.domains.certificates import (
     describe,
     has_same_key,
     warnings_of,
+    why_unfit,
 )
 from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
 from node.http.server.errors import ApiError
 from node.model import Certificate, SealedSecret
 from node.model.secret_purposes import certificate_purpose
 from node.state.traffic.balancers import why_in_use
+from node.state.traffic.certificates import names_served_with
 
 NO_KEY = "its key is gone with the last host that could read it: set key again"
 """The message shown on a certificate whose encrypted private key no host can decrypt any more."""
@@ -117,6 +119,9 @@ def _update(call: Call, row: Certificate, data: Input) -> AnyCommand | Deferred:
             check_chain(cert, chain)
     except BadCertificate as error:
         raise _refusal(error) from None
+    for name in names_served_with(call.state.services, row):
+        if why := why_unfit(cert, chain, name):
+            raise ApiError("InvalidOption", why, field="cert")
     command = UpdateCertificate(
         id=row.id,
         name=data.get("name"),

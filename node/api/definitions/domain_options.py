@@ -6,9 +6,11 @@ from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Input, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.auth.passwords import hash_for_haproxy
+from node.capabilities.domains.certificates import why_unfit
 from node.http.server.errors import ApiError
-from node.model import Domain, LaunchConfig, Service
+from node.model import Domain, LaunchConfig, Service, State
 from node.state.rules.domains import MAX_RANGES, MAX_USERS, route_of
+from node.state.traffic.certificates import certificates_by_name
 from node.state.traffic.domains import format_options, parse_domain, with_options, without_hashes
 
 DOMAIN_OPTIONS = Definition(
@@ -26,6 +28,9 @@ DOMAIN_OPTIONS = Definition(
             CREATE | NULLABLE,
             max_items=MAX_USERS,
             description="the users who are let in, as NAME:BCRYPT_HASH; who may only read gets fingerprints",
+        ),
+        "certificate": define(
+            "string", CREATE | NULLABLE, max_length=255, description="the name of the certificate to serve"
         ),
         "logRequests": define("boolean", CREATE | NULLABLE, description="whether the balancer logs the requests"),
         "newUser": define(
@@ -47,8 +52,22 @@ OPTIONS_FIELD = define(
 )
 
 
-def requested_domains(data: Input, launch: LaunchConfig, old: Sequence[Domain] = ()) -> tuple[Domain, ...]:
-    """Return a service's domains after the validated request `data`; `old` supplies the field that it omits."""
+def requested_domains(call: Call, data: Input, launch: LaunchConfig, row: Service | None = None) -> tuple[Domain, ...]:
+    """Return a service's domains after the validated request `data`; `row` supplies the field that it omits."""
+    domains = _parse_domains(data, launch, row.domains if row else ())
+    check_certificates(call.state, (row or call.state.stacks[data["environmentId"]]).environment_id, domains)
+    return domains
+
+
+def check_certificates(state: State, environment_id: int, domains: Sequence[Domain]) -> None:
+    """Raise ApiError if a domain's certificate is unfit for it. A missing certificate is refused by the state."""
+    rows = certificates_by_name(state.certificates, environment_id) if domains else {}
+    for each in domains:
+        if (row := rows.get(each.options.certificate)) and (why := why_unfit(row.cert, row.chain, each.name)):
+            raise ApiError("InvalidOption", why, field="domainOptions")
+
+
+def _parse_domains(data: Input, launch: LaunchConfig, old: Sequence[Domain]) -> tuple[Domain, ...]:
     options = (data["domainOptions"] or {}) if "domainOptions" in data else format_options(old)
     try:
         domains = [parse_domain(text or "", launch) for text in data["domains"] or ()] if "domains" in data else old

@@ -8,14 +8,16 @@ from typing import get_args
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.definitions.certificates import NO_KEY
 from node.api.definitions.common import TRANSITION_FIELDS
 from node.api.definitions.definition import Action, Definition, File, Input, Relationship, Values, define
 from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
+from node.capabilities.domains.certificates import describe, why_unfit
 from node.capabilities.domains.plan import name_free_at
 from node.commands import RenewDomainCertificate
 from node.http.server.errors import ApiError
-from node.model import DomainCertificate
+from node.model import Certificate, DomainCertificate
 from node.state.traffic.certificates import issuer_of
 from node.state.traffic.domains import DomainSource, domain_url, format_options, without_hashes
 
@@ -34,7 +36,15 @@ def _certificate_values(row: DomainCertificate | None) -> Values:
     }
 
 
+def _uploaded_values(row: Certificate, name: str) -> Values:
+    failure = NO_KEY if row.secret is None else why_unfit(row.cert, row.chain, name)
+    ends = None if failure else int(describe(row.cert).ends.timestamp() * 1000)
+    return {"certificateState": "uploaded", "certificateExpiresAt": ends, "certificateFailure": failure}
+
+
 def _renew(call: Call, row: DomainRow, data: Input) -> RenewDomainCertificate:
+    if (row.service.environment_id, row.domain.name) in call.index.found(domain_rows).uploaded:
+        raise ApiError("Conflict", f"{row.domain.name} has an uploaded certificate: see `node certificate add`")
     return RenewDomainCertificate(environment_id=row.service.environment_id, name=row.domain.name)
 
 
@@ -47,8 +57,10 @@ async def _authority(call: Call, row: DomainRow) -> bytes:
 def _values(call: Call, row: DomainRow) -> Values:
     domain, service = row.domain, row.service
     state, message = describe_domain(call, row)
+    found, key = call.index.found(domain_rows), (service.environment_id, domain.name)
+    uploaded = found.uploaded.get(key)
     return {
-        **_certificate_values(call.index.found(domain_rows).certificates.get((service.environment_id, domain.name))),
+        **(_uploaded_values(uploaded, domain.name) if uploaded else _certificate_values(found.certificates.get(key))),
         "accountId": format_id("project", service.environment_id),
         "environmentId": format_id("environment", service.stack_id),
         "name": domain.name,
@@ -83,10 +95,10 @@ DOMAIN = Definition(
         ),
         "certificateState": define(
             "enum",
-            options=("pending", "private", "issued"),
+            options=("pending", "private", "issued", "uploaded"),
             description=(
                 "the origin of the certificate: `pending`, none yet; `private`, the environment's own authority, which "
-                "browsers do not trust; `issued`, an ACME server"
+                "browsers do not trust; `issued`, an ACME server; `uploaded`, the option `certificate`"
             ),
         ),
         "environmentId": define("reference[environment]", description="the stack of the domain's service"),

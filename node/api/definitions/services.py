@@ -163,7 +163,7 @@ def _create(call: Call, data: Input) -> Creation:
         "launch": launch,
         "sidekicks": sidekicks,
         "pace": pace_of(data.get("upgradePace")),
-        "domains": requested_domains(data, launch),
+        "domains": requested_domains(call, data, launch),
         "networks": networks_of(data),
     }
     return Creation(msgspec.convert(fields | given, CreateService))
@@ -184,7 +184,7 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     if "backup" in emptied and row.backup:
         fields["backup"] = {}
     if "domains" in data or "domainOptions" in data:
-        domains = requested_domains(data, row.launch, row.domains)
+        domains = requested_domains(call, data, row.launch, row)
         fields["domains"] = domains if domains or row.domains else None
     if "networks" in data and networks_of(data) != row.networks:
         fields["networks"] = networks_of(data)
@@ -362,7 +362,7 @@ def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more
     given = {"uuid": call.new_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig"))
     return msgspec.convert(
-        fields | given | {"launch": launch, "domains": requested_domains(data, launch)} | more, CreateService
+        fields | given | {"launch": launch, "domains": requested_domains(call, data, launch)} | more, CreateService
     )
 
 

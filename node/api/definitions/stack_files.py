@@ -15,6 +15,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.common import REMOVAL_STATES
 from node.api.definitions.definition import Input
+from node.api.definitions.domain_options import check_certificates
 from node.api.definitions.stack_secrets import StackSecrets
 from node.commands import (
     CreateStack,
@@ -138,6 +139,7 @@ def _plan(
         plan = plan_project(project, deployed, options)
         for planned in plan:
             planned.wanted = planned.wanted and _resolve_balancer(planned.wanted, state, certificates)
+            check_certificates(state, stack.environment_id, planned.wanted.config.domains if planned.wanted else ())
         return project, plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None

@@ -14,11 +14,12 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.derived.conditions import container_condition, describe_failure, service_condition
 from node.api.derived.index import Index
-from node.model import Domain, DomainCertificate, Service
+from node.model import Certificate, Domain, DomainCertificate, Service
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import single_port, why_unreachable
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
+from node.state.traffic.certificates import uploaded_certificates
 from node.state.traffic.domains import (
     BUILT_IN_SERVICE,
     BUILT_IN_STACK,
@@ -58,6 +59,8 @@ class DomainRows(msgspec.Struct, frozen=True):
     """The built-in balancers, by environment id."""
     certificates: Mapping[tuple[int, str], DomainCertificate] = {}
     """The certificates, by environment id and domain name."""
+    uploaded: Mapping[tuple[int, str], Certificate] = {}
+    """The certificates that domains have as an option, with the same keys."""
 
 
 def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
@@ -74,9 +77,10 @@ def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
     balancers = {
         row.environment_id: row for row in state.services.values() if is_built_in_balancer(row) and not is_leaving(row)
     }
-    return DomainRows(
-        rows, balancers, {(row.environment_id, row.name): row for row in state.domain_certificates.values()}
-    )
+    ordered = {(row.environment_id, row.name): row for row in state.domain_certificates.values()}
+    environments = {row.service.environment_id for row in rows.values() if row.domain.options.certificate}
+    uploaded = {(each, name): row for each in environments for name, row in uploaded_certificates(state, each).items()}
+    return DomainRows(rows, balancers, ordered, uploaded)
 
 
 def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None]:

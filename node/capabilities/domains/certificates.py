@@ -121,6 +121,21 @@ def check_chain(cert: str, chain: str | None) -> None:
         )
 
 
+def why_unfit(cert: str, chain: str | None, name: str) -> str | None:
+    """Return why the built-in balancer cannot serve a certificate for a host name, or None."""
+    try:
+        found = [*_read(cert, "cert"), *(_read(chain, "certChain") if chain else ())]
+    except BadCertificate as error:
+        return str(error)
+    if {name, f"*.{name.partition('.')[2]}"}.isdisjoint(map(str.lower, _names(found[0]))):
+        return f"the certificate does not cover {name}: see its names in `node certificate ls`"
+    for each in found:
+        is_short = isinstance(key := each.public_key(), rsa.RSAPublicKey) and key.key_size < 2048
+        if is_short or (_old_digest(each) and each.issuer != each.subject):
+            return f"HAProxy refuses the weak key or signature of {_subject(each)}: have it issued again"
+    return None
+
+
 def has_same_key(cert: str, other: str) -> bool:
     """Whether two certificates have the same key, as after a renewal."""
     return _public_of(_read(cert, "cert")[0]) == _public_of(_read(other, "cert")[0])

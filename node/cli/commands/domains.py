@@ -24,6 +24,7 @@ _OPTIONS = (
     click.option("--password-stdin", is_flag=True, help="Read the user's password from standard input."),
     click.option("--rate-limit", "rateLimit", type=int, metavar="N", help="Requests per minute for each visitor."),
     click.option("--redirect", metavar="NAME", help="Redirect to this host name."),
+    click.option("--cert", "certificate", metavar="NAME", help="Serve this certificate of `node certificate ls`."),
     click.option("--strip-prefix/--no-strip-prefix", "stripPrefix", default=None, help="Remove PATH from requests."),
     click.option("--plain-http/--no-plain-http", "plainHttp", default=None, help="Serve HTTP without a redirect."),
     click.option("--log-requests/--no-log-requests", "logRequests", default=None, help="Log in the balancer's log."),
@@ -38,7 +39,11 @@ def command() -> None:
 
 def _certificate_of(row: Json) -> str:
     state = str(row["certificateState"])
-    return f"{state}, until {row['certificateExpiresAt'][:10]}" if state == "issued" else state
+    return (
+        f"{state}, until {row['certificateExpiresAt'][:10]}"
+        if state != "private" and row["certificateExpiresAt"]
+        else state
+    )
 
 
 def _describe_options(options: Json | None) -> str:

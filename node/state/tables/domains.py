@@ -10,12 +10,13 @@ from typing import Any
 from msgspec.structs import replace
 
 from node.commands import AddBuiltInBalancer, CreateService, SingleCommand
-from node.model import BalancerConfig, Domain, Done, RefusedError, Service, Stack
+from node.model import BalancerConfig, Certificate, Domain, Done, RefusedError, Service, Stack
 from node.state.handlers import handles
 from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
 from node.state.rules.domains import check_domains, route_of, why_unreachable
 from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
+from node.state.traffic.certificates import certificates_by_name
 from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in_balancer
 from node.state.traffic.traefik import read_labels
 from node.state.txn import Txn
@@ -67,6 +68,7 @@ def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any
     for old, new in changed:
         if new.domains and not is_leaving(new):
             _check_claims(txn, new, known=() if old is None else old.domains)
+            _check_certificates(txn, new)
     for _, new in changed:
         _grant_labels(txn, new)
     lost = {(new.environment_id, each.name) for old, new in changed for each in claimed_by(old)}
@@ -117,6 +119,19 @@ def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
     if _count_users(row.domains) and _room_for_users(txn, row) < 0:
         message = f"the domains of an environment have at most {MAX_ENVIRONMENT_USERS} users: remove some"
         raise RefusedError("MaxLimitExceeded", message, "domainOptions")
+
+
+def _check_certificates(txn: Txn, row: Service) -> None:
+    """Refuse a missing certificate, or two for one name. The API checks their contents, which replicas never parse."""
+    wanted = {each.name: each.options.certificate for each in row.domains if each.options.certificate}
+    known = certificates_by_name(txn.table(Certificate), row.environment_id) if wanted else {}
+    for name, certificate in wanted.items():
+        if certificate not in known:
+            message = f"the environment has no certificate {certificate[:60]!a}: see `node certificate ls`"
+            raise RefusedError("InvalidReference", message, "domainOptions")
+        paths = (each for one in (row, *_other_holders(txn, row, name)) for each in one.domains if each.name == name)
+        if any(each.options.certificate not in ("", certificate) for each in paths):
+            raise RefusedError("NotUnique", f"the paths of {name} name two certificates: keep one", "domainOptions")
 
 
 def _holders(txn: Txn, environment_id: int) -> Iterable[Service]:

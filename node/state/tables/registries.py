@@ -22,6 +22,7 @@ from node.state.rules.configs import check_free_name
 from node.state.secrets import check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.traffic.balancers import why_in_use
+from node.state.traffic.certificates import names_served_with
 from node.state.txn import Txn
 
 MAX_REGISTRIES = 200
@@ -156,6 +157,10 @@ def update_certificate(txn: Txn, command: UpdateCertificate) -> Done:
     removed = txn.at if command.state == "removed" else None
     if removed is not None and (why := why_in_use(txn.table(Service), row)) is not None:
         raise RefusedError("Conflict", why)
+    if command.name not in (None, row.name) and (names := names_served_with(txn.table(Service), row)):
+        raise RefusedError(
+            "Conflict", f"{names[0]} knows the certificate by this name: see `node domain update`", "name"
+        )
     updates = _given_fields(command, "name", "description", "cert", "chain", "secret", "state")
     changed = msgspec.structs.replace(row, removed=removed, **updates)
     secret = changed.secret if removed is None else None

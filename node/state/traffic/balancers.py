@@ -26,6 +26,7 @@ from node.model import (
 )
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.published import find_duplicate_port, wanted_ports
+from node.state.traffic.certificates import names_served_with
 from node.state.traffic.listeners import check_host_and_path, listeners_of, parse_link_rule, ssl_ports
 from node.state.traffic.port_rules import MAX_PORT_RULES, each_rule, own_rules
 from node.state.traffic.selectors import check_selector
@@ -85,6 +86,8 @@ def why_in_use(services: Mapping[int, Service], certificate: Certificate) -> str
     for row in services.values():
         if row.removed is None and certificate.id in certificate_ids(row.balancer):
             return f"load balancer {row.name} serves {certificate.name[:60]}: take it away with `node lb update` first"
+    if names := names_served_with(services, certificate):
+        return f"{names[0]} is served with {certificate.name[:60]}: take it away with `node domain update` first"
     return None
 
 

@@ -1,9 +1,12 @@
 """Queries for the TLS certificates of load balancers and domains. Private keys stay sealed (encrypted) here."""
 
+from collections.abc import Mapping
+
 import msgspec
 
-from node.model import DomainCertificate, DomainIssuer, SealedSecret, Service, State
+from node.model import Certificate, DomainCertificate, DomainIssuer, SealedSecret, Service, State
 from node.model.secret_purposes import domain_purpose
+from node.state.resources.domain_claims import claimed_by
 from node.state.traffic.domains import domains_of
 
 DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
@@ -43,7 +46,12 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
         return ()
     if service.balancer.is_built_in:
         names = domain_names(state, service.environment_id)
-        return tuple(
+        uploaded = tuple(
+            ServedCertificate(row.uuid, f"{row.cert}\n{row.chain or ''}", row.secret, row.secret_purpose, name=name)
+            for name, row in uploaded_certificates(state, service.environment_id).items()
+            if row.secret is not None
+        )
+        return uploaded + tuple(
             ServedCertificate(row.uuid, row.chain, row.secret, domain_purpose(name), name=name)
             for name, row in certificates_of(state, service.environment_id).items()
             if name in names and row.secret is not None
@@ -58,8 +66,29 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
 
 
 def domain_names(state: State, environment_id: int) -> set[str]:
-    """Return the host names that an environment publishes as domains. Each of them needs a certificate."""
-    return {domain.name for domain, _ in domains_of(state, environment_id)}
+    """Return the host names that an environment publishes as domains, and for which hosts must get certificates."""
+    domains = [domain for domain, _ in domains_of(state, environment_id)]
+    return {each.name for each in domains} - {each.name for each in domains if each.options.certificate}
+
+
+def certificates_by_name(rows: Mapping[int, Certificate], environment_id: int) -> dict[str, Certificate]:
+    """Return an environment's uploaded certificates, by their own names."""
+    return {row.name: row for row in rows.values() if row.environment_id == environment_id and row.removed is None}
+
+
+def uploaded_certificates(state: State, environment_id: int) -> dict[str, Certificate]:
+    """Return the certificates that an environment's domains have as an option, by host name."""
+    rows = certificates_by_name(state.certificates, environment_id)
+    domains = domains_of(state, environment_id) if rows else ()
+    return {each.name: rows[each.options.certificate] for each, _ in domains if each.options.certificate in rows}
+
+
+def names_served_with(services: Mapping[int, Service], certificate: Certificate) -> list[str]:
+    """Return the host names of the domains that have a certificate as an option."""
+    own = (row for row in services.values() if row.environment_id == certificate.environment_id)
+    return sorted(
+        {each.name for row in own for each in claimed_by(row) if each.options.certificate == certificate.name}
+    )
 
 
 def issuer_of(state: State, environment_id: int) -> DomainIssuer | None:

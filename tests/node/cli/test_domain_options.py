@@ -4,12 +4,19 @@ from pathlib import Path
 
 import bcrypt
 import httpx
+import pytest
 
+from node import commands as c
 from node.api.audit.redaction import without_secrets
-from node.model import DomainOptions
+from node.cli.errors import CliError
+from node.model import Domain, DomainOptions
 from node.state.traffic.domains import format_options
+from tests.fakes.sealed import certificate, give_key
+from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_accounts import SECRET, People, config as config, log_in, people as people
+from tests.node.cli.test_compose_traffic import post, refusal
+from tests.node.state.tables.test_domains import refusal as state_refusal
 
 WEB = ("service", "create", "--create-stack", "shop/web", "nginx")
 USER = ("--password-stdin", "--user")
@@ -50,3 +57,48 @@ def test_hashes_reach_neither_a_reader_nor_the_audit_log(people: People, served:
         url, headers = f"{served.url}/v1/projects/1a5/{path}", {"Authorization": f"Bearer {token}"}
         shown = httpx.get(url, headers=headers, trust_env=False).content
         assert (b"ann:hidden" in shown, b"$2b$" in shown) == (True, False)
+
+
+@pytest.fixture
+def own(typed: Typed, served: Served) -> int:
+    """The id of the certificate `own` for *.a.example, which www.a.example of shop/web has."""
+    served.do(give_key, served.replica)
+    pair = certificate("*.a.example")
+    for name in ("own", "twin"):
+        post(served, "certificates", {"name": name, "cert": pair.cert, "key": pair.key})
+    typed(*WEB)
+    assert typed("domain", "add", "shop/web", "www.a.example", "--cert", "own").code == 0
+    return min(served.replica.state.certificates)
+
+
+def test_certificate_exists_and_covers_the_name(own: int, typed: Typed, served: Served) -> None:
+    assert "uploaded, until" in typed("domain", "ls").out
+    for domain, name, said in (
+        ("a.example", "own", "does not cover"),
+        ("x.a.example", "gone", "has no certificate"),
+        ("www.a.example/x", "twin", "two certificates"),
+    ):
+        assert said in typed("domain", "add", "shop/web", domain, "--cert", name).err
+        entry = f"{{domain: {domain}, certificate: {name}}}"
+        assert said in refusal(served, f"new: {{image: a, x-corral: {{domains: [{entry}]}}}}")
+
+
+def test_certificate_stays_while_a_domain_has_it(own: int, typed: Typed, served: Served) -> None:
+    state, other = served.replica.state, certificate("b.example")
+    for command in (c.UpdateCertificate(id=own, state="removed"), c.UpdateCertificate(id=own, name="new")):
+        assert "node domain update" in state_refusal(state, command)
+    with pytest.raises(CliError) as caught:
+        post(served, f"certificates/1c{own}?action=update", {"cert": other.cert, "key": other.key})
+    assert "does not cover" in str(caught.value.why)
+    assert "uploaded" in typed("domain", "renew", "www.a.example").err
+    typed("domain", "update", "www.a.example", "--cert", "")
+    assert typed("certificate", "rm", "own", "--yes").code == 0
+
+
+def test_restricted_member_neither_chooses_nor_changes_a_certificate(own: int, served: Served) -> None:
+    domains = (Domain(name="x.a.example", options=options_of(served)),)
+    for command in (
+        c.UpdateService(id=1, domains=domains, is_restricted=True),
+        c.UpdateCertificate(id=own, cert="x", is_restricted=True),
+    ):
+        assert "certificate of a domain" in state_refusal(served.replica.state, command)

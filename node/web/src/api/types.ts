@@ -759,7 +759,7 @@ export interface Domain extends Resource {
   readonly certificateIssuer: string | null;
   readonly certificateRetryAt: string | null;
   readonly certificateRetryAtTS: number | null;
-  readonly certificateState: "pending" | "private" | "issued";
+  readonly certificateState: "pending" | "private" | "issued" | "uploaded";
   readonly environmentId: string;
   readonly name: string;
   readonly options: DomainOptions | null;
@@ -777,6 +777,7 @@ export interface Domain extends Resource {
 export interface DomainOptions extends Resource {
   readonly allow: readonly string[] | null;
   readonly basicAuth: readonly string[] | null;
+  readonly certificate: string | null;
   readonly logRequests: boolean | null;
   readonly newUser: string | null;
   readonly plainHttp: boolean | null;

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 from node.auth.passwords import hash_for_haproxy
 from node.capabilities.domains.acme.internet import AcmeNetwork
 from node.model import Domain, DomainIssuer, DomainOptions, State
+from node.state.traffic.certificates import domain_names
 from node.state.traffic.proxies import visitor_address
-from tests.fakes.balancers import serving
+from tests.fakes.balancers import certified, serving
 from tests.node.capabilities.balancers.test_haproxy import PROGRAM, A, Rig, program as program, rigged, with_domains
 from tests.node.capabilities.domains.acme.test_internet import resolve_to, serving as answering
 
@@ -190,3 +191,10 @@ async def test_requests_are_logged_once_without_secrets(program: str, capfd: pyt
         await curl(rig, CDN, own, (*own, *LOGIN, *POST), ("https://unknown.test",), ("https://b.test", *POST))
     lines = [each.rsplit(" ", 2)[0] for each in capfd.readouterr().out.splitlines()]
     assert lines == ["192.0.2.1 GET a.test/x 401", "192.0.2.1 POST a.test/x 200"]
+
+
+async def test_uploaded_certificate_replaces_the_ordered_one(program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(state := certified(site(rig, "/x", certificate="a.test"), 1, "a.test"))
+        assert A in await rig.get(stream=await rig.secure(state, "a.test"))
+        assert domain_names(state, 5) == {"b.test"}

@@ -18,6 +18,7 @@ const words = speak(
     port: "Port",
     certificate: "Certificate",
     pending: "none yet",
+    uploaded: "uploaded",
     private: "of the environment's own authority: browsers warn",
     issued: (issuer: string) => `issued by ${issuer}`,
     until: (time: string) => `valid until ${time}`,
@@ -31,6 +32,7 @@ const words = speak(
     port: "端口",
     certificate: "证书",
     pending: "暂无",
+    uploaded: "已上传的证书",
     private: "由环境自己的证书机构签发：浏览器会警告",
     issued: (issuer: string) => `由 ${issuer} 签发`,
     until: (time: string) => `有效期至 ${time}`,
@@ -114,7 +116,7 @@ function CertificateState({ row }: { row: Domain }) {
           <Message text={failure} />
         </p>
       )}
-      {failure && renew && (
+      {failure && renew && state !== "uploaded" && (
         <ActionButton kind="link" act={() => post(renew)}>
           {words.again}
         </ActionButton>
