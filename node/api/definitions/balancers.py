@@ -14,10 +14,11 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.services import SERVICE, find_of_kind
 from node.api.definitions.upgrades import upgrade_command
 from node.commands import AnyCommand, CreateService, UpdateService, UpgradeService
+from node.http.server.errors import ApiError
 from node.model import BalancerConfig, ListenerProtocol, PortRule, Service, Stickiness
 from node.model.images import split_image
 from node.state.resources.ports import LAST_PORT
-from node.state.traffic.balancers import MAX_SERVED_CERTIFICATES, balancer_image, balancer_launch
+from node.state.traffic.balancers import MAX_SERVED_CERTIFICATES, balancer_image, balancer_launch, certificate_ids
 from node.state.traffic.listeners import MAX_HOST_NAME, MAX_PATH
 from node.state.traffic.port_rules import MAX_PORT_RULES, own_rules
 from node.state.traffic.selectors import MAX_SELECTOR
@@ -149,6 +150,9 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
     command = SERVICE.update(call, row, data)
     assert isinstance(command, UpdateService)
     config = _config_of(data, row.balancer or BalancerConfig())
+    if config.is_built_in and set(certificate_ids(config)) - set(certificate_ids(row.balancer)):
+        detail = "the built-in balancer takes its certificates from domains: use `node domain update NAME --cert`"
+        raise ApiError("InvalidOption", detail, field="certificateIds")
     return command if config == row.balancer else msgspec.structs.replace(command, balancer=config)
 
 

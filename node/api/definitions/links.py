@@ -167,15 +167,23 @@ def _wanted(link: Input) -> WantedLink:
     return WantedLink(service_id=link["serviceId"], name=link.get("name") or "", ports=tuple(link.get("ports") or ()))
 
 
+def _refuse_built_in(row: Service) -> None:
+    if row.balancer is not None and row.balancer.is_built_in:
+        raise ApiError("InvalidOption", "the built-in balancer takes its targets from domains: use `node domain add`")
+
+
 def set_links(call: Call, row: Service, data: Input) -> SetServiceLinks:
     """Return the command that replaces the service's links by `data["serviceLinks"]`, by default by none."""
     links = tuple(_wanted(link) for link in data.get("serviceLinks") or ())
+    if links:
+        _refuse_built_in(row)
     _check_names(call, row, links, len(links) - len(row.links))
     return SetServiceLinks(id=row.id, links=links)
 
 
 def add_link(call: Call, row: Service, data: Input) -> AddServiceLink:
     """Return the command that adds `data["serviceLink"]`; only load balancers may repeat an existing link."""
+    _refuse_built_in(row)
     link = _wanted(data["serviceLink"])
     is_known = any((each.service_id, each.name) == (link.service_id, link.name) for each in row.links)
     if is_known and row.balancer is None:

@@ -201,6 +201,10 @@ def update(session: ApiSession, /, balancer: str, **option_values: Any) -> None:
 def _changes(session: ApiSession, found: NamedRow, given: list[Json], options: Mapping[str, Any]) -> Json:
     """Return the fields that change without new containers."""
     old, body = found.row, dict[str, Any]()
+    has_old = old["defaultCertificateId"] or old["certificateIds"]  # Release 0.4 accepted them for any balancer.
+    if old["builtIn"] and (given or options["dropped"] or options["certs"] or (options["no_cert"] and not has_old)):
+        try_ = "`node domain add`, `node domain rm`, or `node domain update NAME --cert CERTIFICATE`"
+        raise CliError(f"{found.names[0]} takes its rules and certificates from domains", None, try_)
     if given or options["dropped"]:
         known = [listener_text(each) for each in old["portRules"]]
         dropped = {listener_text(read_listener(text.partition("=")[0])) for text in options["dropped"]}

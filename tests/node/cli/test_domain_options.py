@@ -102,3 +102,15 @@ def test_restricted_member_neither_chooses_nor_changes_a_certificate(own: int, s
         c.UpdateCertificate(id=own, cert="x", is_restricted=True),
     ):
         assert "certificate of a domain" in state_refusal(served.replica.state, command)
+
+
+def test_built_in_balancer_refuses_what_it_would_ignore(own: int, typed: Typed, served: Served) -> None:
+    for flags in (("--cert", "own"), ("--no-cert",), ("--rule", "https://a.example=shop/web")):
+        assert "node domain" in typed("lb", "update", "corral-domains/balancer", *flags).err
+    for action, body in (
+        ("update", {"certificateIds": [f"1c{own}"]}),
+        ("addservicelink", {"serviceLink": {"serviceId": "1s1"}}),
+    ):
+        with pytest.raises(CliError) as caught:
+            post(served, f"loadbalancerservices/1s2?action={action}", body)
+        assert "node domain" in str(caught.value.why)
