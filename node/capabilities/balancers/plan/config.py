@@ -54,6 +54,10 @@ defaults
     timeout http-request 30s
     timeout http-keep-alive 10s"""
 """Only connections are tried again.  To repeat requests, HAProxy would copy each one, which costs a sixth more."""
+_ERROR_PAGES = (
+    '    http-error status 502 content-type text/plain string "The application gave no valid answer.\\n"',
+    '    http-error status 503 content-type text/plain string "The application is not available. Try again soon.\\n"',
+)
 _BUILT_IN = f"""\
 backend {TO_HTTPS}
     mode http
@@ -125,7 +129,8 @@ def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyCo
     maps: dict[str, str] = {}
     certificates = {f"{digest_of(each)}.pem": each for each in layout.certificates}
     served = [f"{file} {each.name}".strip() for file, each in certificates.items()]
-    head = [_GLOBAL, *_custom(layout.custom_global), _DEFAULTS, *_custom(layout.custom_defaults)]
+    pages = _ERROR_PAGES if layout.is_built_in else ()
+    head = [_GLOBAL, *_custom(layout.custom_global), _DEFAULTS, *pages, *_custom(layout.custom_defaults)]
     head += [
         "frontend health",
         "    mode http",

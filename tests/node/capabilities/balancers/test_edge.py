@@ -14,7 +14,7 @@ from node.capabilities.domains.acme.internet import AcmeNetwork
 from node.model import Domain, DomainIssuer, DomainOptions, State
 from node.state.traffic.certificates import domain_names
 from node.state.traffic.proxies import visitor_address
-from tests.fakes.balancers import certified, serving
+from tests.fakes.balancers import balancing, certified, serving
 from tests.node.capabilities.balancers.test_haproxy import PROGRAM, A, Rig, program as program, rigged, with_domains
 from tests.node.capabilities.domains.acme.test_internet import resolve_to, serving as answering
 
@@ -198,3 +198,14 @@ async def test_uploaded_certificate_replaces_the_ordered_one(program: str) -> No
         await rig.start(state := certified(site(rig, "/x", certificate="a.test"), 1, "a.test"))
         assert A in await rig.get(stream=await rig.secure(state, "a.test"))
         assert domain_names(state, 5) == {"b.test"}
+
+
+async def test_failures_get_a_plain_page_that_custom_lines_can_replace(program: str) -> None:
+    async with rigged(program) as rig:
+        await rig.start(state := site(rig))
+        assert "no valid answer.\n<502>" in await curl(rig, CDN, ("https://a.test/crash", *POST))
+        await rig.follow(state := serving(state, 1, domains=state.services[1].domains))
+        assert "Try again soon.\n<503>" in await curl(rig, CDN, ("https://a.test",))
+        custom = "http-error status 503 content-type text/plain string mine"
+        await rig.follow(balancing(state, is_built_in=True, custom_defaults=custom))
+        assert "mine<503>" in await curl(rig, CDN, ("https://a.test",))
