@@ -26,6 +26,7 @@ from node.state.traffic.balancers import certificate_ids
 from node.state.traffic.certificates import names_served_with
 from node.state.traffic.domains import HTTPS_PORT, backend_service_ids, is_built_in_balancer
 from node.state.traffic.selectors import label_keys, matches, selector_keys
+from node.state.traffic.traefik import read_labels
 from node.state.units import launches_of
 
 Kind = Literal[
@@ -60,6 +61,7 @@ _EDGE_FIELDS: Mapping[type, Any] = {
     Service: attrgetter(
         *("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
         *("selector_link", "selector_container", "balancer", "domains", "vip", "succession"),
+        *("label_domains", "refused_names"),
     ),
     Container: attrgetter("removed", "launch", "host_volume"),
     m.Stack: attrgetter("removed", "name"),
@@ -248,6 +250,11 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
             if row.launch.is_balancer:
                 yield "balancer", _owner(row)[1], ""
             yield from (_owner(row), *_shared(row), *_labels(row), *_served(row))
+            # A command is checked before its routers with middlewares are granted, so `_served` lacks them.
+            asked = read_labels(row.launch, state.feature_level).domains if isinstance(row, Service) else ()
+            yield from (
+                ("endpoint", scope, each.name) for each in asked for scope in (row.environment_id, CLUSTER_WIDE)
+            )
             yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
         case m.Stack():
             yield "stack", row.id, ""

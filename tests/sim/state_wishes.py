@@ -64,6 +64,14 @@ LAUNCHES = launches(
     *[{"data_volumes": (OWN_DATA,)}] * 3,
     {"secrets": (MOUNT,)},
     {"labels": {"traefik.http.routers.web.rule": "Host(`a.example`)"}, "expose": ("80",)},
+    {
+        "labels": {
+            "traefik.http.routers.web.rule": "Host(`a.example`)",
+            "traefik.http.routers.web.middlewares": "m",
+            "traefik.http.middlewares.m.ratelimit.average": "1",
+        },
+        "expose": ("80",),
+    },
     {"memory_reservation": 3 * 2**30, "milli_cpu_reservation": 300},
 )
 FOOLISH_LAUNCHES = launches(

@@ -4,6 +4,7 @@ A domain is a host name, perhaps with a path, under which the environment's buil
 Corral also reads domains from Traefik's labels, unless the environment runs Traefik itself.
 """
 
+from collections import Counter
 from collections.abc import Generator, Mapping
 from hashlib import blake2b
 from typing import Literal
@@ -16,7 +17,7 @@ from node.api.derived.conditions import container_condition, describe_failure, s
 from node.api.derived.index import Index
 from node.model import Certificate, Domain, DomainCertificate, Service
 from node.state.resources.domain_claims import is_leaving
-from node.state.rules.domains import single_port, why_unreachable
+from node.state.rules.domains import route_of, single_port, why_unreachable
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
 from node.state.traffic.certificates import uploaded_certificates
@@ -50,6 +51,10 @@ class DomainRow(msgspec.Struct, frozen=True):
     source: DomainSource
     """Whether the domain comes from the service's field `domains` or from its Traefik labels."""
 
+    @property
+    def route(self) -> tuple[int, str, str]:
+        return self.service.environment_id, *route_of(self.domain)
+
 
 class DomainRows(msgspec.Struct, frozen=True):
     """All domains of a state by id, with the balancers and certificates that their status depends on."""
@@ -61,6 +66,8 @@ class DomainRows(msgspec.Struct, frozen=True):
     """The certificates, by environment id and domain name."""
     uploaded: Mapping[tuple[int, str], Certificate] = {}
     """The certificates that domains have as an option, with the same keys."""
+    conflicts: frozenset[tuple[int, str, str]] = frozenset()
+    """The environment id, name and path of each route that services share with different options."""
 
 
 def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
@@ -80,11 +87,15 @@ def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
     ordered = {(row.environment_id, row.name): row for row in state.domain_certificates.values()}
     environments = {row.service.environment_id for row in rows.values() if row.domain.options.certificate}
     uploaded = {(each, name): row for each in environments for name, row in uploaded_certificates(state, each).items()}
-    return DomainRows(rows, balancers, ordered, uploaded)
+    variants = {(row.route, row.domain.options) for row in rows.values()}
+    conflicts = frozenset(route for route, count in Counter(route for route, _ in variants).items() if count > 1)
+    return DomainRows(rows, balancers, ordered, uploaded, conflicts)
 
 
 def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None]:
     """Return a domain's state and the reason; the balancer is checked first, then the containers behind it."""
+    if row.route in call.index.found(domain_rows).conflicts:
+        return "degraded", "it is closed, since its services have different options: give them the same middlewares"
     balancer = call.index.found(domain_rows).balancers.get(row.service.environment_id)
     if balancer is None:
         return "activating", f"the balancer {_BALANCER} is not there yet"
@@ -150,5 +161,9 @@ def label_warnings(call: Call, row: Service) -> list[str]:
         return []
     if why := why_unreachable(row):
         return [f"Traefik's labels are not published: {why}"]
-    refused = "is not published: another stack has it, or there are too many domains; see `node domain ls`"
-    return [*asked.warnings, *(f"{name} {refused}" for name in row.refused_names)]
+    refused = "is not published: another stack has it, or there are too many domains or users; see `node domain ls`"
+    # Labels that were read below feature level 5 are not read again until the service changes.
+    unread = {each.name for each in asked.domains if each not in row.label_domains} - {*row.refused_names}
+    later = "is not published: for its middlewares, upgrade the service after `node upgrade --finish`"
+    waiting = [f"{name} {later}" for name in sorted(unread) if row.kind == "service"]
+    return [*asked.warnings, *(f"{name} {refused}" for name in row.refused_names), *waiting]

@@ -179,6 +179,9 @@ def add(session: ApiSession, /, service: str, domains: tuple[str, ...], **flags:
     known, places = found.row.get("domains") or (), set(map(_domain_key, domains))
     wanted = [*(each for each in known if _domain_key(each) not in places), *domains]
     options = _options_body(found.row, places, _read_options(session, **flags))
+    for row in session.list("domain"):
+        if row["source"] == "label" and row.get("options") and _domain_key(row["url"]) in places:
+            session.note(f"warning: {row['url']} loses the options of its labels: {_describe_options(row['options'])}")
     changed = session.client.put(session.path("service", found.id), {"domains": wanted, **options})
     session.printer.one(changed, f"{found.names[0]} has {', '.join(changed['domains'])}")
     announce_domains(session, changed, known)

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from node.model import Domain, LaunchConfig, RefusedError, ServiceConfig
@@ -23,6 +24,7 @@ _TCP_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:/tcp)?", re.IGNORECASE)
 _NETWORK = re.compile(r"[0-9A-Fa-f:.]{2,45}(?:/[0-9]{1,3})?")
 
 
+@lru_cache(maxsize=1024)
 def parse_network(text: str) -> IPv4Network | IPv6Network:
     """Parse an IP address or a CIDR range, without a zone; raise ValueError if it is invalid."""
     with suppress(ValueError):

@@ -18,7 +18,7 @@ from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
 from node.state.traffic.certificates import certificates_by_name
 from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in_balancer
-from node.state.traffic.traefik import read_labels
+from node.state.traffic.traefik import read_labels, truncate_domains
 from node.state.txn import Txn
 
 MAX_ENVIRONMENT_DOMAINS = 500
@@ -154,11 +154,14 @@ def _other_holders(txn: Txn, row: Service, name: str) -> Iterable[Service]:
 
 def _grant_labels(txn: Txn, row: Service) -> None:
     """Grant the domains that a service's labels request. Never refuses: the service waits for names that are taken."""
-    wanted = () if is_leaving(row) or row.kind != "service" or why_unreachable(row) else read_labels(row.launch).domains
+    is_excluded = is_leaving(row) or row.kind != "service" or why_unreachable(row)
+    wanted = () if is_excluded else read_labels(row.launch, txn.feature_level).domains
     if not (wanted or row.label_domains or row.refused_names):
         return
     room = MAX_ENVIRONMENT_DOMAINS - txn.domain_claims.counts[row.environment_id] + len(row.label_domains)
     free = (each for each in wanted if next(iter(_other_holders(txn, row, each.name)), row).stack_id == row.stack_id)
-    granted = tuple(free)[: max(0, room)]
+    granted = truncate_domains(tuple(free), max(0, room))
+    if (added := _count_users(granted) - _count_users(row.label_domains)) > 0 and added > _room_for_users(txn, row):
+        granted = ()
     refused = tuple(dict.fromkeys(each.name for each in wanted if each not in granted))
     txn.put(replace(row, label_domains=granted, refused_names=refused))

@@ -8,16 +8,20 @@ the cluster enables once every host is upgraded.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from itertools import permutations
 
 import msgspec
 
-from node.model import Domain, LaunchConfig
-from node.state.rules.domains import MAX_DOMAINS, find_domain_fault, single_port
+from node.model import NO_OPTIONS, Domain, LaunchConfig
+from node.state.rules.domains import MAX_DOMAINS, find_domain_fault, route_of, single_port
+from node.state.traffic.traefik_middlewares import read_middlewares
 
 MAX_RULE, MAX_BRACKETS = 2048, 64
 """Limits on a router's rule: its length in characters, and its number of opening parentheses."""
+MAX_MIDDLEWARE_ROUTES = 8
+"""Maximum number of domains of a router with middlewares; every replica validates the options of each."""
 _TOKEN = re.compile(r"""[A-Za-z]++\((?:\s*+(?:`[^`]*+`|"[^"]*+")\s*+,?)++\)|&&|\|\||\S""", re.ASCII)
 _TEXT = re.compile(r"""[`"]([^`"]*+)[`"]""")
 _HARMLESS = re.compile(r"rule|service|entrypoints|priority|tls|tls\.certresolver|tls\.domains.*|observability\..*")
@@ -43,14 +47,14 @@ def is_traefik(launch: LaunchConfig) -> bool:
     return "traefik" in launch.image_uuid and re.split("[:@]", launch.image.rpartition("/")[2])[0] == "traefik"
 
 
-def read_labels(launch: LaunchConfig) -> LabelDomains:
-    """Return the domains that Traefik's labels stand for."""
+def read_labels(launch: LaunchConfig, feature_level: int = 5) -> LabelDomains:
+    """Return the domains that Traefik's labels stand for. Below feature level 5, no middleware is understood."""
     labels = tuple((key.lower(), value) for key, value in launch.labels.items() if key[:8].lower() == "traefik.")
-    return _read(labels, single_port(launch)) if labels else LabelDomains()
+    return _read(labels, single_port(launch), feature_level >= 5) if labels else LabelDomains()
 
 
 @lru_cache(maxsize=1024)
-def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None) -> LabelDomains:
+def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None, reads_middlewares: bool) -> LabelDomains:
     labels = dict(sorted(pairs))
     if labels.get("traefik.enable", "").lower() in ("false", "f", "0"):
         return LabelDomains()
@@ -62,22 +66,55 @@ def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None) -> LabelDomai
     warnings = [_warning(name, "it is not for HTTP") for name in others[:MAX_DOMAINS]]
     found: dict[tuple[str, str], Domain] = {}
     withheld: set[str] = set()
+    ranked: list[tuple[int, Domain]] = []
     for name, router in routers.items():
         matches = [("", "")]
         try:
             matches = _parse_rule(router.get("rule", ""))
             if not _only_redirects(router, middlewares):
+                used = _names(router.get("middlewares", ""))
+                if reads_middlewares and middlewares.keys() >= set(used):
+                    router.pop("middlewares", None)
                 _check_options(router)
-                found |= _domains(matches, _port_of(router, services, exposed))
+                own = _domains(matches, _port_of(router, services, exposed), [middlewares[each] for each in used])
+                found |= own
+                ranked += ((_priority(router), each) for each in own.values())
         except ValueError as error:
             warnings.append(_warning(name, str(error)))
             withheld.update(host for host, _ in matches)
+    if ambiguous := _ambiguous_names(ranked):
+        warnings.append(f"{min(ambiguous)} is not published: Traefik's routers for it have conflicting middlewares")
+    withheld |= ambiguous
     domains = tuple(each for each in found.values() if withheld.isdisjoint(("", each.name)))
     if len(domains) < len(found):
         warnings.append("Traefik's other routers that could get the same requests are not published either")
     if len(domains) > MAX_DOMAINS:
         warnings.append(f"only the first {MAX_DOMAINS} domains of Traefik's labels are published")
-    return LabelDomains(domains[:MAX_DOMAINS], tuple(warnings))
+    return LabelDomains(truncate_domains(domains, MAX_DOMAINS), tuple(warnings))
+
+
+def truncate_domains(domains: Sequence[Domain], count: int) -> tuple[Domain, ...]:
+    """Return the first `count` domains, except those that could get the requests of a later one that has options."""
+    names = {each.name for each in domains[count:] if each.options != NO_OPTIONS}
+    return tuple(each for each in domains[:count] if each.name not in names)
+
+
+def _priority(router: Options) -> int:
+    text = router.get("priority", "")
+    return (int(text) if re.fullmatch("-?[0-9]{1,19}", text) else 0) or len(router["rule"])
+
+
+def _ambiguous_names(ranked: Sequence[tuple[int, Domain]]) -> set[str]:
+    """Return the host names where Traefik's priorities may select other options than the longest path does."""
+    names = {each.name for _, each in ranked if each.options != NO_OPTIONS}
+    routes = [(rank, *route_of(each), each.options) for rank, each in ranked if each.name in names]
+    if len(routes) > 2 * MAX_DOMAINS:
+        return names
+    return {
+        name
+        for (rank, name, path, options), (other_rank, other_name, longer, other_options) in permutations(routes, 2)
+        if name == other_name and options != other_options and longer.startswith(path) and rank >= other_rank
+    }
 
 
 def _warning(router: str, why: str) -> str:
@@ -125,8 +162,13 @@ def _port_of(router: Options, services: Mapping[str, Options], exposed: int | No
     return int(port)
 
 
-def _domains(matches: Matches, port: int) -> dict[tuple[str, str], Domain]:
-    found = {(host, path): Domain(name=host, port=port, path=path) for host, path in matches}
+def _domains(matches: Matches, port: int, middlewares: Sequence[Options]) -> dict[tuple[str, str], Domain]:
+    if middlewares and len(matches) > MAX_MIDDLEWARE_ROUTES:
+        raise ValueError(f"it has middlewares and more than {MAX_MIDDLEWARE_ROUTES} domains")
+    found = {
+        (host, path): Domain(name=host, port=port, path=path, options=read_middlewares(middlewares, host, path))
+        for host, path in matches
+    }
     if fault := next(filter(None, map(find_domain_fault, found.values())), None):
         raise ValueError(fault)
     return found

@@ -18,6 +18,7 @@ PORT = "hub: {image: a, ports: ['5000:80']}"
 HTTPS = "hub: {image: a, ports: ['443:80']}"
 DOMAIN = "hub: {image: a, x-corral: {domains: ['hub.example.org:80']}}"
 LABEL = "hub: {image: a, expose: [80], labels: {traefik.http.routers.a.rule: 'Host(`hub.example.org`)'}}"
+MIDDLEWARE = "traefik.http.routers.a.middlewares: m, traefik.http.middlewares.m.ratelimit.average: 9"
 BALANCER = "hub: {image: a}\nlb: {image: rancher/load-balancer-service, links: [hub], ports: ['5000:80']%s}"
 RULE = BALANCER % ", labels: {io.rancher.loadbalancer.target.hub: '%s=80'}"
 WAYS = (
@@ -27,6 +28,7 @@ WAYS = (
     ("hub.example.org:443", HTTPS),
     ("Hub.example.org", DOMAIN),
     ("hub.example.org", LABEL),
+    ("hub.example.org", LABEL.replace("labels: {", f"labels: {{{MIDDLEWARE}, ")),
     ("192.0.2.1:5000", BALANCER % ""),
     *(("hub.example.org", RULE % each) for each in ("hub.example.org", "*.example.org", "hub.*")),
     ("hub.tools:5000", "hub: {image: a}"),

@@ -142,3 +142,13 @@ def test_settings_for_acme_are_checked_and_can_come_from_a_file(typed: Typed, tm
 def test_trusted_proxies_are_ranges_and_never_everybody(typed: Typed) -> None:
     values = ("cdn.example", "0.0.0.0/0", "fe80::1%x", "192.0.2.0/24,\nproxy-protocol:2001:db8::1")
     assert [typed("setting", "set", "trusted.proxies", each).code for each in values] == [1, 1, 1, 0]
+
+
+def test_route_with_different_middlewares_says_that_it_is_closed(typed: Typed) -> None:
+    rule = ("nginx", "--port", "8000", "--label", f"{ROUTER}.rule=Host(`shop.example`)")
+    limit = ("--label", f"{ROUTER}.middlewares=m", "--label", "traefik.http.middlewares.m.ratelimit.average=1")
+    typed(*CREATE, "shop/web", *rule, *limit)
+    assert only_domain(typed)["options"] == {"rateLimit": 60}
+    typed(*CREATE, "shop/twin", *rule)
+    assert "it is closed" in typed("domain", "ls").out
+    assert "loses the options of its labels" in typed("domain", "add", "shop/web", "shop.example").err

@@ -3,6 +3,7 @@
 import pytest
 from hypothesis import given, strategies as st
 
+from node.model import DomainOptions
 from node.state.rules.domains import MAX_DOMAINS, find_domain_fault
 from node.state.traffic.domains import format_domain
 from node.state.traffic.traefik import is_traefik, read_labels
@@ -94,3 +95,49 @@ def test_any_rule_gives_valid_domains_or_a_warning(parts: list[str]) -> None:
 def test_traefik_is_known_by_its_image() -> None:
     images = ("traefik", "mirror:5000/library/traefik:v3", "traefik/whoami", "traefik-forward-auth")
     assert [is_traefik(launch(image_uuid=f"docker:{each}")) for each in images] == [True, True, False, False]
+
+
+ANN = f"ann:$2y$05${'s' * 53}"
+
+
+def redirect(pattern: str, to: str) -> dict[str, str]:
+    return {"redirectregex.regex": pattern, "redirectregex.replacement": to, "redirectregex.permanent": "true"}
+
+
+@pytest.mark.parametrize(
+    ("settings", "options"),
+    [
+        ({"ipAllowList.sourceRange": "10.0.0.0/8, ::1"}, DomainOptions(allow=("10.0.0.0/8", "::1"))),
+        ({"basicauth.users": ANN}, DomainOptions(basic_auth=(ANN,))),
+        ({"stripprefix.prefixes": "/x"}, DomainOptions(strip_prefix=True)),
+        ({"ratelimit.average": "2", "ratelimit.burst": "50"}, DomainOptions(rate_limit=120)),
+        (redirect(r"^https?://www\.(.+)", "https://${1}"), DomainOptions(redirect="https://a.example")),
+        (redirect("^https://www.a.example/(.*)", "https://b.example/$1"), DomainOptions(redirect="https://b.example")),
+        (redirect(r"^https?://old\.(.+)", "https://${1}"), DomainOptions()),
+        (redirect("^https://www.a.example/(.*)", "https://b.example/new/$1"), None),
+        ({"ipallowlist.sourcerange": ""}, None),
+        ({"ipallowlist.sourcerange": "::1", "ipallowlist.ipstrategy.depth": "2"}, None),
+        ({"basicauth.users": "ann:$apr1$salt$hash"}, None),
+        ({"basicauth.users": ANN, "basicauth.headerfield": "X-User"}, None),
+        ({"stripprefix.prefixes": "/y"}, None),
+        ({"ratelimit.average": "2", "ratelimit.period": "1h"}, None),
+    ],
+)
+def test_middleware_is_an_option_or_a_warning(settings: dict[str, str], options: DomainOptions | None) -> None:
+    labels = {"routers.a.rule": "Host(`www.a.example`) && PathPrefix(`/x`)", "routers.a.middlewares": "m@docker"}
+    labels |= {f"middlewares.m.{key}": value for key, value in settings.items()}
+    config = launch(labels={f"traefik.http.{key}": value for key, value in labels.items()}, expose=("80",))
+    found = read_labels(config)
+    assert ([each.options for each in found.domains], len(found.warnings)) == (([options], 0) if options else ([], 1))
+    assert read_labels(config, feature_level=4).domains == ()
+
+
+def test_open_router_gets_no_request_that_traefik_gives_to_a_login() -> None:
+    login = {"routers.z.rule": RULE, "routers.z.middlewares": "m", "middlewares.m.basicauth.users": ANN}
+    longer = f"{RULE} && PathPrefix(`/x`)"
+    assert len(read(login | {"routers.open.rule": longer})[0]) == 2
+    assert read(login | {"routers.open.rule": longer, "routers.z.priority": "99"})[0] == []
+    assert read(login | {"routers.open.rule": RULE})[0] == []
+    many = "||".join((RULE, *(f"Host(`n{each}.example`)" for each in range(40))))
+    cut = {"routers.open.rule": many, "routers.open.priority": "1", "routers.z.rule": longer}
+    assert "a.example:8000" not in read(login | cut)[0]
