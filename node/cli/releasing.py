@@ -72,7 +72,8 @@ def rolls_back_by_release(stack: Json) -> bool:
 def restore_release(session: ApiSession, stack: Json, number: int | None, *, yes: bool) -> Json:
     """Roll a stack back to a release, by default the one that served last, and return the new release.
 
-    Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used.
+    Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used, or a
+    domain loses a restriction.
     """
     from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
 
@@ -84,7 +85,9 @@ def restore_release(session: ApiSession, stack: Json, number: int | None, *, yes
         if "release" not in failure.body:
             raise
         number, warning = failure.body["release"], clean(failure.why or "")
-    session.note(f"warning: {warning}; `node volume backup {clean(stack['name'])}` saves it first")
+        if failure.body.get("risksData"):
+            warning += f"; `node volume backup {clean(stack['name'])}` saves the data first"
+    session.note(f"warning: {warning}")
     session.confirm(f"Roll {clean(stack['name'])} back to release {number}?", yes=yes)
     return run_release(session, stack, "restorerelease", {"number": number, "downgrade": True})
 

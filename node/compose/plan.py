@@ -25,7 +25,7 @@ from node.state.rules.kept_data import abandoned_data, without_relative_paths
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
 from node.state.service_kinds import runs_containers
-from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource, lifted_restrictions
 from node.state.traffic.traefik import is_traefik
 from node.state.units import launches_of
 
@@ -190,7 +190,22 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     services = [replace(each, after=order.get(each.name, ())) for each in services]
     if options.command == "up" and _needs_built_in_balancer([*services, *removals], stack):
         _check_web_ports(services, stack)
+    _note_lifted_restrictions([*services, *removals], stack)
     return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
+
+
+def _note_lifted_restrictions(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
+    """Add a note if the plan removes restrictions of domains. One entry gets it, as domains move between services."""
+    before = {name: (each.service.config.launch, each.service.config.domains) for name, each in stack.services.items()}
+    after = dict(before)
+    changing = [each for each in plan if each.steps.keys() & {"create", "upgrade", "route", "remove"}]
+    for each in changing:
+        old = after.pop(name := each.name.lower(), None)
+        if new := each.wanted and each.wanted.config:
+            after[name] = (old[0] if old and "upgrade" not in each.steps else new.launch), new.domains
+    if lifted := ", ".join(lifted_restrictions(before.values(), after.values())):
+        entry = next((each for each in changing if "route" in each.steps), changing[0])
+        entry.note = "; ".join(filter(None, (entry.note, f"the files remove the restriction {lifted}")))
 
 
 def web_ports(config: ServiceConfig) -> list[PortSpec]:

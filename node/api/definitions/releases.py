@@ -171,9 +171,12 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
             f"gives {', '.join(plan.kept)} an image that is not the last to have run on the data, and that may fail to"
             " read it or damage it"
         )
+    extra = {"release": target.number, "risksData": bool(risks)}
+    if plan.lifted and not data.get("downgrade"):
+        risks.append(f"removes the restriction {', '.join(plan.lifted)}")
     if risks:
         detail = f"release {target.number} {', and '.join(risks)}"
-        raise ApiError("Conflict", detail, field="downgrade", extra={"release": target.number})
+        raise ApiError("Conflict", detail, field="downgrade", extra=extra)
     return c.DeployRelease(
         id=stack.id,
         key=data.get("key") or call.new_uuid(),
@@ -247,8 +250,8 @@ RELEASES = (
                 "boolean",
                 CREATE,
                 description=(
-                    "whether earlier images may run on data that later ones have used, and the volumes of relative"
-                    " paths that were added since may be unmounted"
+                    "whether earlier images may run on data that later ones have used, the volumes of relative"
+                    " paths that were added since may be unmounted, and domains may lose restrictions"
                 ),
             ),
             "key": RELEASE_KEY,

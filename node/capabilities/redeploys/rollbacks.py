@@ -45,6 +45,7 @@ from node.state.rules.kept_data import abandoned_data, without_relative_paths, w
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
+from node.state.traffic.domains import lifted_restrictions
 from node.state.units import launches_of
 
 
@@ -89,6 +90,8 @@ class RollbackPlan:
     """The services that stay as they are because they would lose volumes of relative paths: name → those volumes."""
     obstacles: list[str] = field(default_factory=list)
     """Why other services cannot go back."""
+    lifted: list[str] = field(default_factory=list)
+    """The restrictions of domains that the changes remove, in words."""
 
     def asks_consent(self, name: str, why_kept: str, unmounted: str) -> bool:
         """Note a service in `kept` and in `unmounts` where the text is not empty, and return whether either is."""
@@ -190,7 +193,18 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
         runs_on = only is not None and _is_needed_by_data(view, row, restarted, plan.kept)
         # These come first, since a domain must be free before it returns to its earlier service.
         plan.changes[:0] = _withdraw(row, restored, stops=not runs_on)
+    plan.lifted = _lifted_by(view, restored)
     return plan
+
+
+def _lifted_by(view: StackView, restored: Sequence[ReleasedService]) -> list[str]:
+    before = {row.id: (row.launch, row.domains) for row in view.services.values()}
+    after = dict(before)
+    for each in restored:
+        row = view.services[each.id]
+        del after[each.id]  # It must come last, to take its domains back from other services.
+        after[each.id] = (version_numbered(row, each.version) or row).launch, each.settings.domains or ()
+    return lifted_restrictions(before.values(), after.values())
 
 
 def _describe_removal(view: StackView, name: str) -> str:

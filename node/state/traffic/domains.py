@@ -11,14 +11,17 @@ import msgspec
 from node.model import NO_OPTIONS, Domain, DomainOptions, LaunchConfig, PortRule, Service, State
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port
-from node.state.traffic.traefik import is_traefik
+from node.state.traffic.traefik import is_traefik, read_labels
 
 DomainSource = Literal["field", "label"]
 """Where a service requests a domain: in its `domains` field, or in Traefik labels."""
+DomainRequest = tuple[LaunchConfig, tuple[Domain, ...]]
+"""Both sources of a service's domains: its launch config with the labels, and its field `domains`."""
 
 HTTP_PORT, HTTPS_PORT = 80, 443
 BUILT_IN_STACK, BUILT_IN_SERVICE = "corral-domains", "balancer"
 """The stack and service names of the built-in balancer, which serves all domains of an environment."""
+_RESTRICTIONS = ("allow", "basic_auth", "rate_limit")
 _TEXT = re.compile(r"(?P<name>[^:/]+)(?::(?P<port>[0-9]{1,5}))?(?P<path>/.*)?")
 _AMBIGUOUS = frozenset("\u00df\u1e9e\u03c2\u200c\u200d")
 """Characters that Python's IDNA of 2003 encodes otherwise than today's browsers."""
@@ -86,6 +89,29 @@ def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple
         msgspec.structs.replace(each, options=msgspec.convert(found.get(route_of(each), {}), DomainOptions))
         for each in domains
     )
+
+
+def lifted_restrictions(before: Iterable[DomainRequest], after: Iterable[DomainRequest]) -> list[str]:
+    """Describe the restrictions that requests no longer meet after a change of a stack, as `allow of a.example/x`.
+
+    The requests of a removed path go to a shorter one, and a new path takes requests from a shorter one.
+    """
+    old, new = _options_by_route(before), _options_by_route(after)
+    found = []
+    for name, path in sorted(old.keys() | new.keys()):
+        prefixes = [(name, path[:length]) for length in range(len(path), -1, -1)]
+        one, other = (next((routes[each] for each in prefixes if each in routes), None) for routes in (old, new))
+        if lost := [key for key in _RESTRICTIONS if one and other and getattr(one, key) and not getattr(other, key)]:
+            found.append(f"{' and '.join(lost)} of {name}{path}")
+    return found
+
+
+def _options_by_route(requests: Iterable[DomainRequest]) -> dict[tuple[str, str], DomainOptions]:
+    labelled, declared = list[Domain](), list[Domain]()
+    for launch, domains in requests:
+        labelled += read_labels(launch).domains
+        declared += domains
+    return {route_of(each): each.options for each in (*labelled, *declared)}
 
 
 def is_built_in_balancer(row: Service) -> bool:

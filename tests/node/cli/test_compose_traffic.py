@@ -242,6 +242,19 @@ def test_files_have_hashes_that_no_diff_shows_and_no_empty_restrictions(
     assert "htpasswd" in refusal(served, CLOSED.replace("$$05", "$$12"))
 
 
+def test_up_and_rollback_say_that_they_remove_a_restriction(compose: Compose, typed: Typed, served: Served) -> None:
+    write("services: {web: {image: a, x-corral: {domains: [a.example]}}}")
+    lines(compose("up -d"))
+    lines(typed("domain", "add", "shop/web", "a.example/admin", "--allow", "::1"))
+    assert "remove the restriction allow of a.example/admin" in compose("up -d").err
+    write(CLOSED)
+    assert "restriction" not in compose("up -d").err
+    assert (
+        "removes the restriction allow and basic_auth of a.example" in typed("stack", "rollback", "shop", "--yes").err
+    )
+    assert not services(served)["web"].domains[0].options.allow
+
+
 def test_built_in_balancer_is_listed_and_not_exported(compose: Compose, typed: Typed) -> None:
     write("web: {image: a, x-corral: {domains: [shop.example.com]}}")
     lines(compose("up -d"))

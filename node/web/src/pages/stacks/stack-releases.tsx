@@ -27,7 +27,7 @@ export const releaseWords = speak(
     rollBack: "Roll back",
     rollBackTitle: (n: number) => `Roll back to release ${n}?`,
     says: "Images, settings, config files and secrets go back. Data and scale do not. Services that were added since are stopped.",
-    downgrade: "Roll back despite this risk to the data",
+    downgrade: "Roll back despite this risk",
   },
   {
     title: "发布记录",
@@ -44,7 +44,7 @@ export const releaseWords = speak(
     rollBack: "回滚",
     rollBackTitle: (n: number) => `回滚到发布 ${n}？`,
     says: "镜像、设置、配置文件和密钥会恢复，数据和容器数量不会。此后添加的服务将被停止。",
-    downgrade: "接受数据风险并回滚",
+    downgrade: "接受此风险并回滚",
   },
 );
 const words = releaseWords;
