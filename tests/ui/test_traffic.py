@@ -188,6 +188,26 @@ def test_service_gets_a_domain_and_a_stable_address(page: Page, cluster: LightCl
     expect(page.get_by_role("link", name="Edit rules")).to_have_count(0)
 
 
+def test_domain_gets_options_and_keeps_its_users(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
+    page.get_by_label("Image").fill("nginx:1.8")
+    page.get_by_role("button", name="Domains, stable address and selectors").click()
+    page.get_by_role("textbox", name="Domains").fill("shop.test")
+    page.get_by_role("button", name="Create").click()
+    row = page.get_by_role("row", name="shop.test")
+    for inputs, shown in (
+        ({"New user": "ann", "Password": "secret", "Requests per minute": "60"}, "Users"),
+        ({"Allowed addresses": "192.0.2.0/24\n", "Requests per minute": ""}, "Allowed addresses"),
+    ):
+        row.get_by_role("button", name="Edit").click()
+        for label, text in inputs.items():
+            page.get_by_label(label).fill(text)
+        page.get_by_role("button", name="Save").click()
+        expect(row).to_contain_text(shown)
+    options = service_named(cluster, "nginx")["domainOptions"]["shop.test"]
+    assert (options.pop("basicAuth")[0][:8], options) == ("ann:$2b$", {"allow": ["192.0.2.0/24"]})
+
+
 def test_service_without_containers_shows_those_that_its_selector_finds(page: Page, cluster: LightCluster) -> None:
     add_service(cluster, "worker", NGINX | {"labels": {"role": "worker"}})
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))

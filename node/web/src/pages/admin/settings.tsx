@@ -91,7 +91,8 @@ const words = speak(
     "acme.ca": "私有 ACME 服务器的证书机构",
     "acme.caSays": "需要信任的证书，PEM 格式。",
     "trusted.proxies": "受信任的代理",
-    "trusted.proxiesSays": "CDN 或负载均衡器的地址范围，它们可以告知访客地址。使用 PROXY 协议时写 proxy-protocol:RANGE。",
+    "trusted.proxiesSays":
+      "CDN 或负载均衡器的地址范围，它们可以告知访客地址。使用 PROXY 协议时写 proxy-protocol:RANGE。",
     more: "更多",
     others: "供 Rancher 客户端使用的设置",
     othersSay: "Corral 为客户端保留这些设置，大多数对 Corral 本身没有作用。",

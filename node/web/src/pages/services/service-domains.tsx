@@ -1,4 +1,5 @@
 /** The domains of a service: whether requests get through, and how their certificates are. */
+import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { isBuiltIn, mayHaveDomains } from "../../api/services.ts";
 import type { Domain, Service } from "../../api/types.ts";
@@ -9,6 +10,7 @@ import { State } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { formatTime, speak } from "../../words/index.ts";
+import { EditDomainOptions, optionWords } from "./domain-options.tsx";
 import { ServiceLink } from "./service-links.tsx";
 
 const words = speak(
@@ -72,6 +74,7 @@ export function Domains({ service }: { service: Service }) {
   const isAll = isBuiltIn(service);
   const known = store.value;
   const rows = (isAll ? known?.rows("domains") : known?.where("domains", "serviceId", service.id)) ?? [];
+  const [edited, setEdited] = useState<Domain | null>(null);
   const columns: readonly Column<Domain>[] = [
     { id: "name", head: words.domain, class: "main", by: (row) => row.url, cell: (row) => <DomainLink row={row} /> },
     { id: "state", head: common.state, cell: (row) => <State row={row} says /> },
@@ -80,6 +83,22 @@ export function Domains({ service }: { service: Service }) {
       : []),
     { id: "port", head: words.port, cell: (row) => row.port },
     { id: "certificate", head: words.certificate, cell: (row) => <CertificateState row={row} /> },
+    {
+      id: "options",
+      head: optionWords.options,
+      cell: (row) => (
+        <>
+          {Object.keys(row.options ?? {}).map((name) => (
+            <p key={name}>{optionWords[name as keyof typeof optionWords]}</p>
+          ))}
+          {!isAll && row.source === "field" && service.actions["update"] && (
+            <ActionButton kind="link" act={async () => setEdited(row)}>
+              {common.edit}
+            </ActionButton>
+          )}
+        </>
+      ),
+    },
   ];
   return (
     <div class="domains stack">
@@ -92,6 +111,7 @@ export function Domains({ service }: { service: Service }) {
         </ul>
       )}
       <Table label={words.domains} name="domains-" rows={rows} columns={columns} keyOf={(row) => row.id} />
+      {edited && <EditDomainOptions row={edited} service={service} onClose={() => setEdited(null)} />}
     </div>
   );
 }
