@@ -47,3 +47,59 @@ def test_domain_is_ordered_once_and_served_by_every_host(cluster: Cluster, pebbl
     )
     visit(cluster, SPARE, "h2", ELSEWHERE, cluster.node("h2", "domain", "authority"))
     assert pebble.orders() == 1
+
+
+CDN = """user root; events {} http { access_log off;
+  proxy_set_header Host $host;
+  proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+  proxy_set_header X-Forwarded-Proto https;
+  server { listen 80; location / { proxy_pass https://ORIGIN; proxy_ssl_server_name on; proxy_ssl_name $host; } }
+  server { listen 81; location / { proxy_pass http://ORIGIN; } }
+  server { listen 82; location / { proxy_pass http://ORIGIN:8080; } }
+}"""
+"""Forwards its port 80 to HTTPS, 81 to plain HTTP, and 82 to the API."""
+ASK = """
+import http.client, sys
+connection = http.client.HTTPConnection(sys.argv[1], timeout=10)
+connection.request("GET", sys.argv[2], headers=dict(each.split(": ") for each in sys.argv[3:]))
+response = connection.getresponse()
+print(response.status, response.headers.get("X-API-Client-IP", ""))
+"""
+
+
+@pytest.fixture
+def cdn(cluster: Cluster) -> Iterator[str]:
+    """The address of an nginx outside the cluster that forwards to h1."""
+    config = CDN.replace("ORIGIN", cluster.lab.address("h1"))
+    start = ["sh", "-c", 'echo "$0" > /etc/nginx/nginx.conf && exec nginx -g "daemon off;"', config]
+    cluster.lab.exec(SPARE, ["docker", "run", "-d", "--name=cdn", "--network=host", "nginx:1.8-alpine", *start])
+    yield cluster.lab.address(SPARE)
+    cluster.lab.exec(SPARE, ["docker", "rm", "-f", "cdn"])
+    cluster.node("h1", "setting", "set", "trusted.proxies", "--default")
+
+
+def test_domain_behind_a_cdn_knows_its_visitors_and_is_closed_to_strangers(
+    cluster: Cluster, pebble: Pebble, cdn: str
+) -> None:
+    name, origin, friend = "cdn.example.com", cluster.lab.address("h1"), cluster.lab.address("h2")
+    login, forged = "Authorization: Basic YW5uOnNlY3JldA==", (f"X-Forwarded-For: {friend}", "X-Forwarded-Proto: https")
+
+    def ask(client: str, *headers: str, at: str = f"{cdn}:81", path: str = "/cart?token=1") -> str:
+        argv = ["python3", "-c", ASK, at, path, f"Host: {name}", *headers]
+        return cluster.lab.exec(client, argv, check=False).stdout.strip()
+
+    deploy(cluster, "site/web", "nginx:1.8-alpine")
+    pebble.point(name, [cdn])
+    options = ("--allow", friend, "--user", "ann", "--password-stdin", "--log-requests")
+    cluster.lab.exec("h1", ["node", "domain", "add", "site/web", f"{name}:80", *options], input="secret\n")
+    eventually(lambda: domain(cluster, name)["certificateState"] == "issued", "the challenge has passed the CDN")
+    assert (ask("h2", login), ask("h2", at=f"{cdn}:82", path="/v1").split()[1]) == ("308", cdn)
+
+    cluster.node("h1", "setting", "set", "trusted.proxies", cdn)
+    eventually(lambda: ask("h2", login) == "200", "the CDN is trusted")
+    assert [ask("h2"), ask("h2", login, at=cdn)] == ["401", "200"]
+    assert [ask("h1", login, *forged), ask("h2", login, *forged, at=origin)] == ["403", "308"]
+    for api in (f"{cdn}:82", f"{origin}:8080"):
+        assert ask("h2", "X-Forwarded-For: 192.0.2.1", at=api, path="/v1").split()[1] == friend
+    line = f"{friend} GET {name}/cart 401"
+    eventually(lambda: cluster.node("h2", "logs", "corral-domains/balancer").count(line) == 1, "it is logged once")
