@@ -221,6 +221,7 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
         if command.confinement is not None:
             check_confined(txn.view(), protection, command.confinement, txn.changed_since(before))
         check_hides_no_domain(txn, txn.changed_since(before))
+        domains.check_spares_wildcards(txn, command, protection, txn.changed_since(before))
         for row in newly_confined(txn.changed_since(before), txn.feature_level):
             txn.put(row)
     domains.settle_domains(txn, command, txn.changed_since(before))

@@ -100,6 +100,7 @@ _OPTIONS = {
     "/c": DomainOptions(allow=("192.0.2.0/24",), basic_auth=(f"ann:$2y$05${'.' * 53}",), rate_limit=60),
 }
 DOMAINS = tuple((Domain(name="a.example", path=path, options=each),) for path, each in _OPTIONS.items())
+DOMAINS += ((Domain(name="*.a.example"),), (Domain(name="b.a.example"),))
 NAMES = ("web", "db", "cache", "mail")
 FOOLISH_TEXTS = ("", " ", "x" * 300, "a\nb", "-", "a.b", "web", "rancher-metadata", "x" * 70_000)
 FOOLISH_NUMBERS = (0, -1, 10**6)

@@ -16,6 +16,7 @@ import msgspec
 from node.commands import ClaimDomainOrder, ReportDomainProblem
 from node.model import DomainCertificate, Host, State, host_of_node
 from node.model.timing import backoff
+from node.state.rules.domains import is_wildcard
 from node.state.secrets import keys_of
 from node.state.tables.domain_certificates import MAX_TEXT
 from node.state.traffic.certificates import acme_directory, certificates_of, domain_names, is_public, issuer_of
@@ -102,7 +103,7 @@ def _steps(row: DomainCertificate, directory: str, account_at: int) -> Sequence[
     if row.secret is None:
         return [(0, "sign")]
     due_at = 0 if row.is_requested else row.renew_at
-    if not directory or not is_public(row.name):
+    if not directory or not is_public(row.name) or is_wildcard(row.name):
         return [(due_at, "sign")]
     order_at = max(due_at if row.directory == directory else 0, row.retry_at, name_free_at(row), account_at)
     # A certificate that browsers accept is kept to its last moment.

@@ -35,9 +35,7 @@ def parse_network(text: str) -> IPv4Network | IPv6Network:
 
 def find_domain_fault(domain: Domain) -> str | None:
     """Return why a domain cannot be published, or None."""
-    if "*" in domain.name:
-        return f"{domain.name[:80]!a} is a wildcard: name each host, or use a load balancer with your own certificate"
-    if len(domain.name) > MAX_NAME or not _NAME.fullmatch(domain.name):
+    if len(domain.name) > MAX_NAME or not _NAME.fullmatch(domain.name.removeprefix("*.")):
         return f"expected a host name with a dot and no address, such as shop.example.com, got {domain.name[:80]!a}"
     if not 1 <= domain.port <= LAST_PORT:
         return f"expected a port from 1 to {LAST_PORT} for {domain.name}, got {domain.port}"
@@ -73,6 +71,15 @@ def _check_options(domain: Domain) -> None:
 def target_ports(domains: Iterable[Domain]) -> set[int]:
     """Return the ports of containers to which domains lead. A redirect leads to none."""
     return {each.port for each in domains if not each.options.redirect}
+
+
+def is_wildcard(name: str) -> bool:
+    return name.startswith("*.")
+
+
+def wildcard_over(name: str) -> str:
+    """Return the only wildcard that matches a name: as in certificates, `*` stands for exactly one label."""
+    return f"*.{name.partition('.')[2]}"
 
 
 def route_of(domain: Domain) -> tuple[str, str]:

@@ -12,12 +12,14 @@ from msgspec.structs import replace
 from node.commands import AddBuiltInBalancer, CreateService, SingleCommand
 from node.model import BalancerConfig, Certificate, Domain, Done, RefusedError, Service, Stack
 from node.state.handlers import handles
+from node.state.protection import Protection
 from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
-from node.state.rules.domains import check_domains, route_of, why_unreachable
+from node.state.rules.domains import check_domains, is_wildcard, route_of, why_unreachable, wildcard_over
 from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
 from node.state.traffic.certificates import certificates_by_name
 from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in_balancer
+from node.state.traffic.endpoints import requested_domains
 from node.state.traffic.traefik import read_labels, truncate_domains
 from node.state.txn import Txn
 
@@ -77,6 +79,22 @@ def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any
         _grant_labels(txn, txn.table(Service)[service_id])
 
 
+def check_spares_wildcards(
+    txn: Txn, command: SingleCommand, protection: Protection, written: Iterable[tuple[Any, Any]]
+) -> None:
+    """Raise RefusedError if a service newly requests a name below a wildcard that the requester may not change.
+
+    An exact name wins, so it would take requests and cookies from the wildcard's service.
+    """
+    is_for_one_stack = command.confinement is not None and command.confinement.stack_id is not None
+    for old, new in (pair for pair in written if isinstance(pair[1], Service)):
+        for name in sorted(requested_domains(new) - (requested_domains(old) if old else set())):
+            holder = next(iter(_other_holders(txn, new, wildcard_over(name))), new)
+            if holder.stack_id != new.stack_id and (is_for_one_stack or protection.why_read_only(txn.view(), holder)):
+                message = f"{name} is served by {wildcard_over(name)} of a stack that you may not change"
+                raise RefusedError("Forbidden", f"{message}: use another name", "domains")
+
+
 def _claim_inputs(row: Service) -> object:
     return row.domains, row.launch, is_leaving(row)
 
@@ -101,6 +119,8 @@ def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
 
 
 def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
+    if txn.feature_level < 5 and any(is_wildcard(each.name) for each in row.domains):
+        raise RefusedError("InvalidFormat", "a wildcard needs `node upgrade --finish` first", "domains")
     check_domains(row.domains)
     if why := why_unreachable(row):
         raise RefusedError("InvalidOption", f"{row.name} can have no domains: {why}", "domains")

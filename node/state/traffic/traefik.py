@@ -169,6 +169,8 @@ def _domains(matches: Matches, port: int, middlewares: Sequence[Options]) -> dic
         (host, path): Domain(name=host, port=port, path=path, options=read_middlewares(middlewares, host, path))
         for host, path in matches
     }
+    if any("*" in host for host, _ in matches):
+        raise ValueError("Host() takes no wildcard: publish it with `node domain add`")
     if fault := next(filter(None, map(find_domain_fault, found.values())), None):
         raise ValueError(fault)
     return found

@@ -237,6 +237,8 @@ def _condition(route: HostRoute) -> str:
     name = route.hostname
     method = "end" if name.startswith("*") else "beg" if name.endswith("*") else "str"
     host = f"{{ {_HOST} -m {method} -- {_escape(name.strip('*'))} }}" if name else ""
+    if route.is_one_label:
+        host = f"{{ {_HOST},field(2,.,0) -m str -- {_escape(name.removeprefix('*.'))} }}"
     path = f"{{ var(txn.path) -m beg -- {_escape(route.path)} }}" if route.path else ""
     return f"{host} {path}".strip()
 

@@ -21,7 +21,7 @@ from node.capabilities.balancers.plan.targets import (
 )
 from node.model import NO_OPTIONS, BalancerConfig, Domain, DomainOptions, PortRule, Service, State, Stickiness
 from node.state.resources.ports import LAST_PORT
-from node.state.rules.domains import find_domain_fault
+from node.state.rules.domains import find_domain_fault, is_wildcard, wildcard_over
 from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, domains_of
 from node.state.traffic.port_rules import port_rules
@@ -46,6 +46,8 @@ class HostRoute(msgspec.Struct, frozen=True):
     backend: str
     priority: int = 0
     """Routes with a positive priority are tried first, lowest number first; 0 orders a route by specificity."""
+    is_one_label: bool = False
+    """Whether the `*` in `hostname` stands for exactly one label, instead of any text."""
 
 
 class Frontend(msgspec.Struct, frozen=True):
@@ -119,6 +121,7 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
         )
         # Behind a proxy the port does not tell the scheme, so the backends redirect.
         listeners |= _built_in(routes if proxies.by_header else _plain_routes(routes, backends), routes)
+        listeners = {port: _limit_wildcards(each) for port, each in listeners.items()}
     used = {route.backend for each in listeners.values() for route in each.routes}
     ordered = [backends[name] for name in sorted(backends.keys() & used)]
     needs_gateways = any(proxies) or any(each.options.allow for each in ordered)
@@ -186,6 +189,15 @@ def _listener(port: int, rules: list[PortRule], backends: dict[str, Backend]) ->
         routes.append(HostRoute(hostname, path, name, priority))
     ends_tls = any(rule.protocol in ("https", "tls") for rule in rules)
     return Frontend(port, is_http, ends_tls, _in_order(routes))
+
+
+def _limit_wildcards(listener: Frontend) -> Frontend:
+    """Make wildcard domains match only one label, and no path of a name that is a domain itself."""
+    names = {route.hostname for route in listener.routes}
+    partial = names - {route.hostname for route in listener.routes if not route.path}
+    other_paths = [HostRoute(name, "", UNKNOWN_NAME) for name in partial if wildcard_over(name) in names]
+    routes = (replace(each, is_one_label=is_wildcard(each.hostname)) for each in (*listener.routes, *other_paths))
+    return replace(listener, routes=_in_order(routes))
 
 
 def _in_order(routes: Iterable[HostRoute]) -> tuple[HostRoute, ...]:

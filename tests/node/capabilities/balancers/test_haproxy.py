@@ -300,6 +300,26 @@ def with_domains(rig: Rig, *names: str) -> State:
     return balancing(replace(state, domain_certificates=rows, certificates=trusted), is_built_in=True)
 
 
+async def test_wildcard_gets_one_label_and_nothing_of_an_exact_name() -> None:
+    async with rigged() as rig:
+        state = with_domains(rig, "*.a.test", "own.a.test")
+        wildcard, own = state.services[1].domains
+        state = serving(serving(state, 1, A, domains=(wildcard,)), 2, B, domains=(replace(own, path="/api"),))
+        await rig.start(state)
+        for name, host, path, expected in (
+            ("x.a.test", "X.a.test.:443", "/", A),
+            ("x.a.test", "y.x.a.test", "/", " 404 "),
+            ("x.a.test", "a.test", "/", " 404 "),
+            ("x.a.test", "x.a.test.b.test", "/", " 404 "),
+            ("x.a.test", own.name, "/", " 404 "),
+            (own.name, own.name, "/api", B),
+        ):
+            await (stream := await rig.secure(state, name)).do_handshake()
+            assert (wildcard.name in str(stream.getpeercert())) == (name != own.name)
+            assert expected in await rig.get(path, host, stream=stream)
+        assert [await rig.who(host=each) for each in ("x.a.test", "y.x.a.test")] == ["308", "404"]
+
+
 async def test_certificate_of_a_domain_is_served_for_no_other_name_in_it() -> None:
     """A common name has the last 64 characters of a longer name."""
     name = f"{'a' * 59}.test"

@@ -4,9 +4,20 @@ from random import Random
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from node import commands as c
-from node.model import BalancerConfig, Domain, DomainOptions, LaunchConfig, Refused, Service, StackFiles, State
+from node.model import (
+    BalancerConfig,
+    Confinement,
+    Domain,
+    DomainOptions,
+    LaunchConfig,
+    Refused,
+    Service,
+    StackFiles,
+    State,
+)
 from node.plan.leader.built_in_balancers import GRACE_MS
 from node.plan.leader.rounds import Planner
 from node.state import apply
@@ -63,13 +74,32 @@ def test_domains_have_one_spelling(text: str, stored: str) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        *("", "shop", "*.example.com", "192.0.2.1", "[::1]", "a..example", "-a.example", "a_b.example", "faß.example"),
+        *("", "shop", "*.com", "*.*.a.com", "*a.b.com"),
+        *("192.0.2.1", "[::1]", "a..example", "-a.example", "a_b.example", "faß.example"),
         *("https://a.example", "a.example:0", "a.example:70000", "a.example/a b", "a.example/a\n", "a." * 130 + "b"),
     ],
 )
 def test_what_is_no_domain_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"expected|wildcard|xn--"):
         parse_domain(text)
+
+
+WILDCARD, LOGIN = Domain(name="*.shop.example"), Domain(name="login.shop.example")
+
+
+def test_wildcard_belongs_to_one_stack_and_needs_level_5() -> None:
+    assert "belongs to the stack" in refusal(site(domains=(WILDCARD,)), create(2, WILDCARD))
+    assert "upgrade --finish" in refusal(replace(site(), feature_level=4), create(2, WILDCARD))
+
+
+@pytest.mark.parametrize("taking", [create(2, LOGIN), create(2, launch=routed(LOGIN.name))], ids=["field", "label"])
+def test_name_is_taken_out_of_a_wildcard_only_by_who_may_change_its_stack(taking: c.CreateService) -> None:
+    plain, protected = site(domains=(WILDCARD,)), site(domains=(WILDCARD,), launch=launch(privileged=True))
+    for limited in (replace(taking, is_restricted=True), replace(taking, confinement=Confinement())):
+        done(plain, limited)
+        assert "you may not change" in refusal(protected, limited)
+    assert "you may not change" in refusal(plain, replace(taking, confinement=Confinement(stack_id=2)))
+    done(done(protected, taking), c.UpdateService(id=2, scale=2, is_restricted=True))
 
 
 def test_state_checks_domains_whoever_sends_them() -> None:

@@ -171,8 +171,8 @@ def test_the_domain_of_a_sidekick_goes_to_its_service() -> None:
     ] == [8000]
 
 
-def test_a_wildcard_is_left_out_and_the_other_domains_stay() -> None:
-    version = convert(f'{DOMAIN}host = "${{domain}}"\n{DOMAIN}host = "*.${{domain}}"')
+def test_an_invalid_domain_is_left_out_and_the_other_domains_stay() -> None:
+    version = convert(f'{DOMAIN}host = "${{domain}}"\n{DOMAIN}host = "*.*.${{domain}}"')
     assert len(planned(version).services["web"].config.domains) == 1
     assert "*.${domain} of web is left out" in version.warnings[0]
 
