@@ -44,6 +44,7 @@ ENTRIES = {
     "lb": _entry("balancers", "Create, list, change and remove load balancers."),
     "container": _entry("containers", "List, create, start, stop and remove containers."),
     "domain": _entry("domains", "Publish services under host names, with HTTPS."),
+    "dns-provider": _entry("dns_providers", "Get certificates for wildcards and private servers."),
     "volume": _entry("volumes", "List the volumes on all hosts, and remove those that nothing uses."),
     "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),
     "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),

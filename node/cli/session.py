@@ -55,6 +55,7 @@ PLURALS = {
     "login": "registrycredentials",
     "certificate": "certificates",
     "domain": "domains",
+    "dns-provider": "dnsproviders",
     "secret": "secrets",
     "volume": "volumes",
     "repository": "backuprepositories",

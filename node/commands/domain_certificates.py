@@ -1,16 +1,17 @@
 """Raft log commands for the TLS certificates of domains.
 
-A user sends `RenewDomainCertificate`. A host sends all the others, for its own environment.
+A user sends `RenewDomainCertificate` and those for DNS providers. A host sends the others, for its own environment.
 
 A domain (`name`) first gets a certificate from the environment's own CA. A host then checks that the name leads to the
 environment's hosts, and orders one through ACME. `secret` holds encrypted private keys. `revision` is that of the
 domain's certificate row as the sender read it; the command is refused if the row has changed since.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 from node.commands.command import Command
-from node.model import SealedSecret
+from node.model import DnsDriver, SealedSecret
+from node.model.features import Since
 
 
 class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -63,6 +64,8 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """Milliseconds for which no other ACME order for this domain may begin."""
     is_checked: bool = True
     """Whether the domain passed its check. After repeated failed checks, an order is tried anyway."""
+    challenge_record: Annotated[str, Since(5)] = ""
+    """The name of the TXT record for dns-01, which is reserved too; empty for http-01."""
 
 
 class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -97,3 +100,30 @@ class RenewDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_
 
     environment_id: int
     name: str
+
+
+class AddDnsProvider(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Let an environment answer dns-01 challenges in the zone `name`. The fields are those of DnsProvider."""
+
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "dns_providers"
+    SINCE = 5
+
+    uuid: str
+    environment_id: int
+    name: str
+    driver: DnsDriver
+    url: str = ""
+    access_key: str = ""
+    secret: SealedSecret
+    is_by_admin: bool = False
+
+
+class RemoveDnsProvider(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Remove a DNS provider and its token; the certificates stay."""
+
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "dns_providers"
+    SINCE = 5
+
+    id: int

@@ -5,17 +5,18 @@ its public key before they enter a command. `copies` holds the private key, seal
 `Host.seal_name`.
 """
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import RegistryConfig, SealedSecret
+from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
     "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts", "machines",
-    "control_planes", "alert_receivers",
+    "control_planes", "alert_receivers", "dns_providers",
 ]  # fmt: skip
 """The names of the state's tables whose rows hold a sealed secret."""
 
@@ -169,7 +170,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The re-encrypted secret for the row `id` of `table`. Ignored if the row no longer holds `before`."""
 
-    table: SecretTable
+    table: Annotated[SecretTable, Since(5, ("dns_providers",))]
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -1,17 +1,45 @@
 """Rows of automatically issued TLS certificates for domains, and of their issuers (ACME or an environment's own CA).
 
-node.capabilities.domains.plan decides when to issue.  These rows are never marked `removed`: they are dropped at once.
+node.capabilities.domains.plan decides when to issue.  Certificates and issuers are dropped, not marked `removed`.
 
 An order is a request to an ACME server. A check tests beforehand that the domain reaches the cluster. Times are in
 epoch milliseconds.
 """
 
+from typing import Annotated, Literal
+
+from node.model.features import Since
 from node.model.row import Row
-from node.model.secret_purposes import domain_purpose, issuer_purpose
+from node.model.secret_purposes import dns_provider_purpose, domain_purpose, issuer_purpose
 from node.model.secrets import SealedSecret
 
 ORDER_MS = 180_000
 """The longest duration of a certificate order.  After it, the ordering host is assumed dead."""
+DnsDriver = Literal["cloudflare", "digitalocean", "powerdns", "route53"]
+"""The DNS services whose API Corral can use, by Libcloud's names."""
+
+
+class DnsProvider(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A DNS zone in which an environment's hosts may create the records of dns-01 challenges."""
+
+    environment_id: int
+    name: str
+    """The name of the zone, such as `example.com`."""
+    driver: DnsDriver
+    url: str = ""
+    """The address of the API, for PowerDNS."""
+    access_key: str = ""
+    """The id of the key in `secret`, for Route 53."""
+    secret: SealedSecret | None = None
+    """The encrypted API token; None if the last host that could decrypt it has left."""
+    is_by_admin: bool = False
+    """Whether an administrator has added the provider, so that `url` may lead into the cluster."""
+    state: Literal["active", "removed"] = "active"
+
+    @property
+    def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
+        return dns_provider_purpose(self.driver, self.url)
 
 
 class DomainIssuer(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -68,6 +96,8 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """When the latest orders began, oldest first."""
     issued: tuple[int, ...] = ()
     """Like `orders`, but without the orders that are known to have failed."""
+    challenge_record: Annotated[str, Since(5)] = ""
+    """The name of the TXT record of the latest order; empty if it used http-01."""
 
     @property
     def renew_at(self) -> int:

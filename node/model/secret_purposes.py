@@ -26,6 +26,11 @@ def issuer_purpose(uuid: str) -> str:
     return f"keys of issuer {uuid}"
 
 
+def dns_provider_purpose(driver: str, url: str) -> str:
+    """Return the purpose of a DNS provider's token; it can be opened only for that API."""
+    return f"token of DNS provider {driver} at {url}"
+
+
 def control_plane_purpose(uuid: str) -> str:
     """Return the purpose of the authorities of an environment's Kubernetes."""
     return f"authorities of control plane {uuid}"

@@ -6,7 +6,7 @@ Environment is the API's `project`, a Stack is its `environment`.
 """
 
 from collections.abc import Mapping
-from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -18,8 +18,9 @@ from node.model.clouds import CloudMachine
 from node.model.cluster import Cluster
 from node.model.containers import Container
 from node.model.control_plane import ControlPlane
-from node.model.domain_certificates import DomainCertificate, DomainIssuer
+from node.model.domain_certificates import DnsProvider, DomainCertificate, DomainIssuer
 from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
+from node.model.features import Since
 from node.model.history import History
 from node.model.hosts import Host
 from node.model.login_providers import ExternalAccount, LoginProvider
@@ -76,6 +77,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     control_planes: dict[int, ControlPlane] = {}
     alert_receivers: dict[int, AlertReceiver] = {}
     alert_silences: dict[int, AlertSilence] = {}
+    dns_providers: Annotated[dict[int, DnsProvider], Since(5)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -135,6 +137,7 @@ Table = Literal[
     "control_planes",
     "alert_receivers",
     "alert_silences",
+    "dns_providers",
 ]
 
 

@@ -42,6 +42,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "haproxy": "haproxy",
     "curl": "curl",
     "pebble": "pebble",
+    "pdns_server": "pdns-backend-lmdb",
     "prometheus": "prometheus",
     "restic": "restic",
     "openssl": "openssl",

@@ -98,13 +98,16 @@ def pebble_in_lab(lab: Lab) -> Iterator[Pebble]:
 
 
 @contextmanager
-def running(pebble: Pebble, neighbour: int | None = None) -> Iterator[Pebble]:
-    """Start both programs, and end them afterwards; `neighbour` is a process in their network, if that is not ours."""
+def running(pebble: Pebble, neighbour: int | None = None, dns_port: int = 0) -> Iterator[Pebble]:
+    """Start both programs, and end them afterwards; `neighbour` is a process in their network, if that is not ours.
+
+    With `dns_port`, pebble asks another DNS server on loopback.
+    """
     ground.install(PROGRAMS, print)
     ports, pid = pebble.ports, neighbour or os.getpid()
     dns = ["pebble-challtestsrv", "-dns01", f"127.0.0.1:{ports.dns}", "-defaultIPv4=", "-defaultIPv6="]
     dns += ["-management", f"127.0.0.1:{ports.dns_management}", "-http01=", "-https01=", "-tlsalpn01="]
-    server = ["pebble", "-config", str(_write_config(pebble)), "-dnsserver", f"127.0.0.1:{ports.dns}"]
+    server = ["pebble", "-config", str(_write_config(pebble)), "-dnsserver", f"127.0.0.1:{dns_port or ports.dns}"]
     with ExitStack() as stack:
         log = stack.enter_context((pebble.folder / "log").open("ab"))
         for argv in (dns, server):

@@ -101,6 +101,9 @@ def _domains(state: State) -> Choices:
     yield c.UpdateService, {"id": 1}  # Gives the service that domain, or takes it away.
     yield c.AddDomainIssuer, {"cert": PEM, "thumbprint": "a" * 43, **place, **secret}
     yield c.StoreDomainCertificate, {"chain": PEM, "begins": 0, "ends": state.last_at, **domain, **secret}
+    yield c.AddDnsProvider, {"driver": "cloudflare", "url": "", "access_key": "", **domain, **secret}
+    for provider in _live(state.dns_providers):
+        yield c.RemoveDnsProvider, {"id": provider.id}
     for row in state.domain_certificates.values():
         yield c.RenewDomainCertificate, domain
         for kind in (c.ClaimDomainOrder, c.ReportDomainProblem, c.DropDomainCertificate):

@@ -41,6 +41,19 @@ def test_certificate_is_refused_with_the_wrong_key_and_taken_with_its_own(page: 
     expect(page.get_by_role("row", name="shop")).to_contain_text("www.test")
 
 
+def test_dns_provider_is_added_and_deleted(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/infra/certificates"))
+    form, section = page.get_by_role("dialog"), page.get_by_role("region", name="DNS providers")
+    section.get_by_role("button", name="Add DNS provider").click()
+    form.get_by_label("Zone").fill("example.com")
+    form.get_by_label("Token").fill("token")
+    form.get_by_role("button", name="Add").click()
+    expect(section).to_contain_text("example.com (cloudflare)")
+    section.get_by_role("button", name="Delete").click()
+    form.get_by_role("button", name="Delete").click()
+    expect(section).not_to_contain_text("example.com")
+
+
 def test_secret_is_typed_replaced_by_a_binary_file_and_deleted(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     page.goto(address_of(node, "/env/1a5/infra/secrets"))

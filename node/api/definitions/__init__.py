@@ -30,6 +30,7 @@ from node.api.definitions.cluster import (
 from node.api.definitions.composing import COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT
 from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
 from node.api.definitions.definition import Definition, define
+from node.api.definitions.dns_providers import DNS_PROVIDER
 from node.api.definitions.domain_options import DOMAIN_OPTIONS
 from node.api.definitions.domains import DOMAIN
 from node.api.definitions.endpoints import PUBLIC_ENDPOINT
@@ -122,7 +123,7 @@ DEFINITIONS: tuple[Definition, ...] = (
     DOCTOR_INPUT, DOCTOR_REPORT, LAUNCH_VERSION, SERVICE_CONSUME_MAP, *STORAGE, *NETWORKING, *PAYLOADS,
     *BACKUP_REPOSITORIES, VOLUME_TASK,
     COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT, DNS_LOOKUP, DNS_LOOKUP_INPUT, SERVICE_PLACEMENT, PULL_TASK, PROCESS_INSTANCE,
-    *VOLUME_MOVES, *LOCAL_IMAGES, *MACHINES,
+    *VOLUME_MOVES, *LOCAL_IMAGES, *MACHINES, DNS_PROVIDER,
     DEVICE_REQUEST, CLIENT_CONFIG, SWARM_RECOVERY, ETCD_RECOVERY, PROBLEM,
     BALANCE, DOMAIN, HOST_DATA, STACK_PLAN, ULIMIT, VOLUME_OPTIONS, LOAD_BALANCER_SERVICE, PORT_RULE, SERVICE_NETWORK,
     *STATE_BACKUPS, *CATALOG_SOURCES, *ALERTS, DOMAIN_OPTIONS,

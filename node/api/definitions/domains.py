@@ -14,22 +14,24 @@ from node.api.definitions.definition import Action, Definition, File, Input, Rel
 from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
 from node.capabilities.domains.certificates import describe, why_unfit
-from node.capabilities.domains.plan import name_free_at
+from node.capabilities.domains.plan import WILDCARD_ADVICE, name_free_at
 from node.commands import RenewDomainCertificate
 from node.http.server.errors import ApiError
 from node.model import Certificate, DomainCertificate
-from node.state.traffic.certificates import issuer_of
+from node.state.rules.domains import is_wildcard
+from node.state.traffic.certificates import is_public, issuer_of
 from node.state.traffic.domains import DomainSource, domain_url, format_options, without_hashes
 
 
 def _certificate_values(row: DomainCertificate | None) -> Values:
     if row is None or row.secret is None:
         return {"certificateState": "pending"}
+    needs_provider = is_wildcard(row.name) and is_public(row.name) and not row.orders
     return {
         "certificateState": "issued" if row.directory else "private",
         "certificateIssuer": row.directory or None,
         "certificateExpiresAt": row.ends,
-        "certificateFailure": row.problem or None,
+        "certificateFailure": row.problem or (WILDCARD_ADVICE if needs_provider else None),
         "certificateRetryAt": (max(row.retry_at, name_free_at(row)) or None)
         if row.problem or row.is_requested
         else None,

@@ -1,8 +1,8 @@
 """Obtains and renews the TLS certificates of an environment's domains, as node.capabilities.domains.plan decides.
 
 A certificate is either *signed* by the environment's own CA or *ordered* through ACME. Runs on every host, and does
-nothing without domains. Private keys leave this module only encrypted, except the ACME account's key, which is passed
-to a child process.
+nothing without domains. Private keys leave this module only encrypted, except the ACME account's key and a DNS
+provider's token, which are passed to a child process.
 """
 
 import logging
@@ -14,7 +14,7 @@ import trio
 
 from node.capabilities.domains import plan as plan
 from node.capabilities.domains.acme import keys
-from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome
+from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome, DnsChallenge
 from node.capabilities.domains.certificates import BadCertificate, describe
 from node.capabilities.domains.plan import CertificateDuty
 from node.commands import AddDomainIssuer, ClaimDomainOrder, DropDomainCertificate, StoreDomainCertificate
@@ -22,10 +22,20 @@ from node.model import DomainCertificate, DomainIssuer, RefusedError, SealedSecr
 from node.model.sealing import open_bytes, open_key, seal_secret
 from node.model.secret_purposes import domain_purpose, issuer_purpose
 from node.parts import Part
+from node.plan.internal_networks import admin_only_networks
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
+from node.state.rules.domains import is_wildcard
 from node.state.secrets import keys_of
-from node.state.traffic.certificates import CA_SETTING, EMAIL_SETTING, acme_directory, certificate_of, issuer_of
+from node.state.tables.domain_certificates import check_record_is_free
+from node.state.traffic.certificates import (
+    CA_SETTING,
+    EMAIL_SETTING,
+    acme_directory,
+    certificate_of,
+    dns_providers_of,
+    issuer_of,
+)
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 
@@ -77,7 +87,14 @@ class DomainCertifier:
         return Part(
             "domain certificates",
             self.run,
-            wakes_on=("services", "hosts", "environment_keys", "domain_issuers", "domain_certificates"),
+            wakes_on=(
+                "services",
+                "hosts",
+                "environment_keys",
+                "domain_issuers",
+                "domain_certificates",
+                "dns_providers",
+            ),
             wake=self.wakeup.set,
         )
 
@@ -140,8 +157,10 @@ class DomainCertifier:
     async def _check_and_order(self, row: DomainCertificate, duty: CertificateDuty) -> None:
         assert self._internet is not None
         issuer, issuer_keys = self._open_issuer(row.environment_id)
-        answers = await self._internet.check(row.name, self._uuid(), issuer.thumbprint)
-        problem = plan.check_problem(self._replica.state, row, answers)
+        challenge = await self._find_dns_challenge(row, self._internet)
+        uses_http = challenge is None and not is_wildcard(row.name)
+        answers = await self._internet.check(row.name, self._uuid(), issuer.thumbprint) if uses_http else {}
+        problem = "" if challenge else plan.check_problem(self._replica.state, row, answers)
         command = plan.after_check(row, problem, resolves=bool(answers), now=self._now_ms())
         if not isinstance(command, ClaimDomainOrder):
             await self._replica.submit(command)
@@ -151,6 +170,8 @@ class DomainCertifier:
             settings, key = self._replica.state.settings, keys.new_key(self._rng)
             if not (directory := acme_directory(self._replica.state)):
                 return
+            command = msgspec.structs.replace(command, challenge_record=challenge.record if challenge else "")
+            check_record_is_free(self._replica.state, command, self._now_ms())  # Keeps retries out of the log.
             await self._replica.submit(command)
             outcome = await self._internet.order(
                 AcmeOrder(
@@ -159,6 +180,7 @@ class DomainCertifier:
                     email=settings.get(EMAIL_SETTING, ""),
                     account_key=issuer_keys.account,
                     request=keys.make_csr(row.name, key),
+                    challenge=challenge,
                 )
             )
         if outcome.chain:
@@ -170,6 +192,21 @@ class DomainCertifier:
                     problem=f"the certificate from {directory} is no use: {error}", may_be_issued=True
                 )
         await self._report(row, command, outcome, problem)
+
+    async def _find_dns_challenge(self, row: DomainCertificate, internet: AcmeNetwork) -> DnsChallenge | None:
+        """Return the parameters of dns-01 for a name, or None if no DNS provider has its record."""
+        state = self._replica.state
+        if not (providers := dns_providers_of(state, row.environment_id)):
+            return None
+        dns, own = internet.dns_client(), f"{plan.CHALLENGE_LABEL}.{row.name.removeprefix('*.')}"
+        chain = await trio.to_thread.run_sync(dns.cname_chain, own, abandon_on_cancel=True)
+        record, provider = plan.pick_challenge_record(providers, chain)
+        if provider is None or provider.secret is None:
+            return None
+        private = open_key(self._seal_private, state.environment_keys[provider.secret.key_id])
+        token = open_bytes(private, provider.secret, provider.secret_purpose).decode()
+        closed = admin_only_networks(state) if provider.url and not provider.is_by_admin else None
+        return DnsChallenge(record=record, provider=provider, token=token, closed_networks=closed, dns=dns)
 
     async def _store(self, row: DomainCertificate, duty: CertificateDuty, chain: str, key: str, directory: str) -> None:
         """Store a certificate from an ACME server, also if the leader or the environment's key changes meanwhile."""

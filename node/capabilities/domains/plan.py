@@ -14,12 +14,19 @@ from typing import Literal
 import msgspec
 
 from node.commands import ClaimDomainOrder, ReportDomainProblem
-from node.model import DomainCertificate, Host, State, host_of_node
+from node.model import DnsProvider, DomainCertificate, Host, State, host_of_node
 from node.model.timing import backoff
 from node.state.rules.domains import is_wildcard
 from node.state.secrets import keys_of
 from node.state.tables.domain_certificates import MAX_TEXT
-from node.state.traffic.certificates import acme_directory, certificates_of, domain_names, is_public, issuer_of
+from node.state.traffic.certificates import (
+    acme_directory,
+    certificates_of,
+    dns_providers_of,
+    domain_names,
+    is_public,
+    issuer_of,
+)
 from protocol.ids import NodeId
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
@@ -36,6 +43,9 @@ MAX_FAILED_CHECKS = 8
 
 Behind NAT, hosts often cannot reach their own public address, although the ACME server can.
 """
+CHALLENGE_LABEL = "_acme-challenge"
+"""The first label of a dns-01 challenge's TXT record (RFC 8555, 8.4)."""
+WILDCARD_ADVICE = "a public certificate for a wildcard needs a DNS provider for its zone: see `node dns-provider add`"
 CertificateStep = Literal["issuer", "sign", "order", "drop"]
 """The kind of work in a CertificateDuty.
 
@@ -79,10 +89,12 @@ def plan_certificates(state: State, me: NodeId, now: int) -> CertificatePlan:
         return CertificatePlan((CertificateDuty("issuer", turn=place),))
     duties = [CertificateDuty("sign", name, turn=place) for name in sorted(names - rows.keys())]
     wake_at, directory, account_at = inf, acme_directory(state), account_free_at(rows.values())
+    has_dns = bool(dns_providers_of(state, host.environment_id))
     for name, row in rows.items():
         # An unused certificate waits for its name to come back, until it would have to be renewed.
         unused: Sequence[tuple[int, CertificateStep]] = [(row.renew_at, "drop")]
-        steps = _steps(row, directory, account_at) if name in names else unused
+        may_order = has_dns or not is_wildcard(name) or bool(row.directory)
+        steps = _steps(row, directory if may_order else "", account_at) if name in names else unused
         if step := next((step for at, step in steps if at <= now), None):
             # After a failure the next host tries: this one may be the only one without internet access.
             turn = (place - row.failed_checks - row.attempts) % count if step == "order" and host.up else place
@@ -103,7 +115,7 @@ def _steps(row: DomainCertificate, directory: str, account_at: int) -> Sequence[
     if row.secret is None:
         return [(0, "sign")]
     due_at = 0 if row.is_requested else row.renew_at
-    if not directory or not is_public(row.name) or is_wildcard(row.name):
+    if not directory or not is_public(row.name):
         return [(due_at, "sign")]
     order_at = max(due_at if row.directory == directory else 0, row.retry_at, name_free_at(row), account_at)
     # A certificate that browsers accept is kept to its last moment.
@@ -138,11 +150,23 @@ def order_backoff(attempts: int) -> int:
     return backoff(attempts, 15 * MINUTE, DAY)
 
 
+def pick_challenge_record(providers: Sequence[DnsProvider], chain: Sequence[str]) -> tuple[str, DnsProvider | None]:
+    """Return the TXT record for a dns-01 challenge and its provider, or ("", None) if http-01 must be used.
+
+    `chain` has the name's own challenge record, then the targets of its CNAMEs. A target counts only if it begins with
+    CHALLENGE_LABEL: a stranger's CNAME, or a wildcard CNAME, must not make hosts write to other names of a zone.
+    """
+    names = (name for name in reversed(chain) if name.startswith(f"{CHALLENGE_LABEL}."))
+    return next(((name, each) for name in names for each in providers if name.endswith(f".{each.name}")), ("", None))
+
+
 def check_problem(state: State, row: DomainCertificate, answers: Mapping[str, bool]) -> str:
     """Explain why a check has failed, or return "" if it has passed.
 
     `answers` maps each IP address of the name to whether it answered the challenge.
     """
+    if is_wildcard(row.name):
+        return WILDCARD_ADVICE
     if not answers:
         return f"{row.name} has no address in DNS: add an A record that points to hosts of this environment"
     wrong = min((address for address, is_right in answers.items() if not is_right), default=None)

@@ -73,6 +73,11 @@ def target_ports(domains: Iterable[Domain]) -> set[int]:
     return {each.port for each in domains if not each.options.redirect}
 
 
+def is_host_name(name: str) -> bool:
+    """Return whether a text is a lower-case host name with a dot, and neither an address nor a wildcard."""
+    return len(name) <= MAX_NAME and _NAME.fullmatch(name) is not None
+
+
 def is_wildcard(name: str) -> bool:
     return name.startswith("*.")
 

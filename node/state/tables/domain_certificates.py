@@ -9,11 +9,12 @@ import re
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import DomainCertificate, DomainIssuer, Done, RefusedError
+from node.model import DnsProvider, DomainCertificate, DomainIssuer, Done, RefusedError, State
 from node.state.handlers import handles
+from node.state.rules.domains import MAX_NAME, is_host_name
 from node.state.secrets import check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
-from node.state.traffic.certificates import certificate_of, certificates_of, domain_names, issuer_of
+from node.state.traffic.certificates import certificate_of, certificates_of, dns_providers_of, domain_names, issuer_of
 from node.state.txn import Txn
 
 MAX_CHAIN = 16 * 1024
@@ -30,7 +31,11 @@ MAX_TIME_MS = 10**13
 """Latest accepted expiry of a certificate, in epoch ms."""
 KEPT_ORDERS = 12
 """For how many of a domain's latest ACME orders the start time is remembered."""
+MAX_DNS_PROVIDERS = 32
+"""Maximum number of DNS providers per environment."""
 
+_API_URL = re.compile(r"https?://[A-Za-z0-9.-]{1,253}(?::[0-9]{1,5})?")
+_ACCESS_KEY = re.compile(r"[A-Za-z0-9]{1,128}")
 _CHAIN = re.compile(r"(?:-----BEGIN CERTIFICATE-----\n(?:[A-Za-z0-9+/=]{1,76}\n)++-----END CERTIFICATE-----\n)++")
 _PROBLEM = re.compile(rf"[ -~]{{0,{MAX_TEXT}}}")
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{43}")
@@ -81,12 +86,24 @@ def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
     If two hosts race, the second is refused.
     """
     row = _row_at_revision(txn, command)
+    check_record_is_free(txn.view(), command, txn.at)
+    row = replace(row, challenge_record=command.challenge_record[:MAX_NAME])
     if command.is_checked:
         row = replace(row, failed_checks=0, problem="")
     row = replace(row, orders=(*row.orders, txn.at)[-KEPT_ORDERS:], issued=(*row.issued, txn.at)[-KEPT_ORDERS:])
     return _put_next_revision(
         txn, replace(row, is_ordering=True, attempts=row.attempts + 1, retry_at=_after(txn, command.wait_ms))
     )
+
+
+def check_record_is_free(state: State, claim: c.ClaimDomainOrder, now: int) -> None:
+    """Raise RefusedError if a running order uses the TXT record of `claim`.
+
+    `example.com` and `*.example.com` share a record, and some providers can only replace all its values at once.
+    """
+    for row in certificates_of(state, claim.environment_id).values() if claim.challenge_record else ():
+        if row.challenge_record == claim.challenge_record and row.is_being_ordered(now):
+            raise RefusedError("Conflict", f"the order for {row.name} uses the same DNS record")
 
 
 @handles(c.ReportDomainProblem)
@@ -124,6 +141,35 @@ def renew_domain_certificate(txn: Txn, command: c.RenewDomainCertificate) -> Don
     if row.is_being_ordered(txn.at):
         return Done("domain_certificate", row.id)
     return _put_next_revision(txn, replace(row, is_requested=True, is_ordering=False, retry_at=0, attempts=0))
+
+
+@handles(c.AddDnsProvider)
+def add_dns_provider(txn: Txn, command: c.AddDnsProvider) -> Done:
+    live_environment(txn, command.environment_id)
+    check_secret(txn, command.environment_id, command.secret, MAX_SEALED_KEY_BYTES)
+    if not is_host_name(command.name):
+        raise RefusedError("InvalidFormat", "expected the name of a zone, such as example.com", "name")
+    if not (_API_URL.fullmatch(command.url) if command.driver == "powerdns" else not command.url):
+        raise RefusedError("InvalidFormat", "powerdns, and no other, needs a URL such as https://ns1:8081", "url")
+    if not (_ACCESS_KEY.fullmatch(command.access_key) if command.driver == "route53" else not command.access_key):
+        raise RefusedError("InvalidFormat", "route53, and no other, needs the id of an access key", "accessKey")
+    zones = [row.name for row in dns_providers_of(txn.view(), command.environment_id)]
+    if command.name in zones:
+        raise RefusedError("NotUnique", f"{command.name} has a DNS provider: remove that first", "name")
+    if len(zones) >= MAX_DNS_PROVIDERS:
+        raise RefusedError("MaxLimitExceeded", f"there are {MAX_DNS_PROVIDERS} DNS providers: remove one first")
+    txn.put(row := txn.new_row(DnsProvider, command))
+    return Done("dns_provider", row.id)
+
+
+@handles(c.RemoveDnsProvider)
+def remove_dns_provider(txn: Txn, command: c.RemoveDnsProvider) -> Done:
+    row = txn.table(DnsProvider).get(command.id)
+    if row is None or row.removed is not None:
+        raise RefusedError("Not Found", "there is no such DNS provider: see `node dns-provider ls`")
+    txn.put(replace(row, state="removed", removed=txn.at, secret=None))
+    drop_unused_keys(txn, row.environment_id)
+    return Done("dns_provider", row.id)
 
 
 def _check_pair(txn: Txn, command: c.AddDomainIssuer | c.StoreDomainCertificate, chain: str) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from node.model import Certificate, DomainCertificate, DomainIssuer, SealedSecret, Service, State
+from node.model import Certificate, DnsProvider, DomainCertificate, DomainIssuer, SealedSecret, Service, State
 from node.model.secret_purposes import domain_purpose
 from node.state.resources.domain_claims import claimed_by
 from node.state.traffic.domains import domains_of
@@ -114,6 +114,12 @@ def certificate_of(state: State, environment_id: int, name: str) -> DomainCertif
     """Return the certificate of one name; for many names `certificates_of` is cheaper."""
     rows = state.domain_certificates.values()
     return next((row for row in rows if row.name == name and row.environment_id == environment_id), None)
+
+
+def dns_providers_of(state: State, environment_id: int) -> list[DnsProvider]:
+    """Return an environment's DNS providers, with each zone before the zones above it."""
+    rows = (row for row in state.dns_providers.values() if row.environment_id == environment_id and row.removed is None)
+    return sorted(rows, key=lambda row: -len(row.name))
 
 
 def acme_directory(state: State) -> str:

@@ -48,6 +48,9 @@ SAMPLES: dict[str, Any] = {
     "dnsLookupInput.query": "EjQBAAABAAAAAAAAA3dlYgAAAQAB",
     "devices": ["/dev/null:/dev/null:rwm"],
     "dns": ["192.0.2.53"],
+    "dnsProvider.accessKey": "AKIA1",
+    "dnsProvider.url": "https://192.0.2.53",
+    "dnsProvider.name": "example.com",
     "dnsSearch": ["example.com"],
     "dockerCompose": "added: {image: nginx}",
     "domains": ["www.example:80"],
@@ -127,6 +130,8 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
 }
 """Fields that a new one needs although its schema does not say so."""
 BESIDE: Mapping[str, Mapping[str, Any]] = {
+    "dnsProvider.accessKey": {"driver": "route53"},
+    "dnsProvider.url": {"driver": "powerdns"},
     "catalogSource.username": {"password": "a token"},
     "environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]},
 }

@@ -110,7 +110,7 @@ async def test_second_one_of_the_same_name_is_refused_where_names_are_unique(
     tried = trial(world, definition)
     url, body = f"/v1/{definition.plural}", tried.good.body(definition.id)
     if definition.fields.get("name", HAS_NONE).create:
-        body["name"] = "good"
+        body.setdefault("name", "good")
     assert (await tried.caller.client.ask("POST", url, body, tried.caller.headers)).status == 201
     before = world.replica.state
     answer = await tried.caller.client.ask("POST", url, body, tried.caller.headers)

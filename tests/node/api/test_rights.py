@@ -134,8 +134,9 @@ def test_owner_does_what_members_do_and_has_the_project_its_alerts_and_its_hosts
     assert changes("member") < changes("owner")
     alerts = {(type_, name) for type_ in ("alertReceiver", "alertSilence") for name in ("create", "delete")}
     alerts.add(("alertReceiver", "?test"))
-    assert alerts <= changes("owner") - changes("member")
-    more = changes("owner") - changes("member") - alerts
+    dns = {("dnsProvider", "create"), ("dnsProvider", "delete")}
+    assert alerts | dns <= changes("owner") - changes("member")
+    more = changes("owner") - changes("member") - alerts - dns
     assert {name for type_, name in more if type_ != "project"} == {"?dockersocket"}
     assert {type_ for type_, _ in more} == {"host", "project"}
 

@@ -30,7 +30,7 @@ from tests.node.api.samples import Maker, Schema
 OWN, FOREIGN = "1a5", "1a7"
 """The environment that callers have something to do with, and the one that they have not."""
 MEMBERS: tuple[MemberRole, ...] = ("owner", "member", "restricted", "readonly")
-INSIDE = ("registrationToken", "alertReceiver", "alertSilence")
+INSIDE = ("registrationToken", "alertReceiver", "alertSilence", "dnsProvider")
 """What administrators make for an environment."""
 LAUNCH = {
     "ports": ["80"],
@@ -179,6 +179,8 @@ class World:
         if definition.id == "loadBalancerService":  # Restricted members cannot remove its stack or its registry.
             stack = await client.make(f"{url}/environments", {"name": "front"})
             body |= {"environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:front.example/haproxy"}}
+        if definition.id == "dnsProvider":  # A zone has only one.
+            body["name"] = "first.example"
         if definition.id == "volumeTask":  # A second one for the same volume is refused.
             body |= {"volumes": ["first"], "snapshots": {"first": "4f2a9c1e"}}
         answer = await client.post(f"{url}/{definition.plural}", body)

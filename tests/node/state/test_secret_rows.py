@@ -40,6 +40,7 @@ def test_purposes_are_those_of_the_released_format() -> None:
         "catalog_sources": "password of git repository URL",
         "certificates": "key of certificate UUID",
         "control_planes": "authorities of control plane UUID",
+        "dns_providers": "token of DNS provider DRIVER at URL",
         "domain_certificates": "key of domain NAME",
         "domain_issuers": "keys of issuer UUID",
         "external_accounts": "token of ID at REALM",

@@ -6,7 +6,7 @@ account's thumbprint. Nor does this process ever see the certificate's private k
 
 import os
 import sys
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -15,6 +15,7 @@ from acme import challenges, client, errors, messages
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
+from node.capabilities.domains.acme.dns_records import DnsProviderError, published_record
 from node.capabilities.domains.acme.internet import ORDER_TIMEOUT, AcmeOrder, AcmeOutcome
 from node.capabilities.domains.acme.keys import load_key
 from node.config import VERSION
@@ -47,6 +48,8 @@ class OrderRun:
         """
         try:
             return AcmeOutcome(chain=self._fetch_chain())
+        except DnsProviderError as error:
+            return AcmeOutcome(problem=str(error))
         except Exception as error:  # The library lets errors of several others through.
             problem = ": ".join((self._order.directory, _reason(error)))
             return AcmeOutcome(problem=problem, retry_after_ms=self._retry_after_ms, may_be_issued=self._may_be_issued)
@@ -56,13 +59,17 @@ class OrderRun:
         server = client.ClientV2(client.ClientV2.get_directory(self._order.directory, self._net), self._net)
         self._log_in(server)
         order = server.new_order(self._order.request.encode())
-        for authorization in order.authorizations:
-            if authorization.body.status == messages.STATUS_PENDING:
-                offered = [each for each in authorization.body.challenges if isinstance(each.chall, challenges.HTTP01)]
+        dns = self._order.challenge
+        kind = challenges.DNS01 if dns else challenges.HTTP01
+        with ExitStack() as records:
+            for pending in (each.body for each in order.authorizations if each.body.status == messages.STATUS_PENDING):
+                offered = [each for each in pending.challenges if isinstance(each.chall, kind)]
                 if not offered:
-                    raise errors.Error("the server offers no http-01 challenge")
+                    raise errors.Error(f"the server offers no {kind.typ} challenge")
+                if dns:
+                    records.enter_context(published_record(dns, offered[0].chall.validation(self._key)))
                 server.answer_challenge(offered[0], offered[0].chall.response(self._key))
-        order = server.poll_authorizations(order, deadline)
+            order = server.poll_authorizations(order, deadline)
         self._may_be_issued = True
         return str(server.finalize_order(order, deadline).fullchain_pem)
 

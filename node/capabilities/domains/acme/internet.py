@@ -16,10 +16,12 @@ from functools import cache
 import msgspec
 import trio
 
+from node.capabilities.domains.acme.dns_queries import DnsClient
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_request
-from node.model import ORDER_MS
+from node.model import ORDER_MS, DnsProvider
+from node.network.names.resolvers import HostResolvers
 from node.runtime.processes import ProgramLimitError, run_program
 
 CHECK_TIMEOUT = 10.0
@@ -30,6 +32,18 @@ MAX_RESPONSE_BYTES = 16 * 1024
 ORDER_TIMEOUT = ORDER_MS / 1000 - 30
 """Seconds that the child process gets for one order."""
 _system_context = cache(ssl.create_default_context)
+
+
+class DnsChallenge(msgspec.Struct, frozen=True, kw_only=True):
+    """Where and how to create the TXT record of a dns-01 challenge."""
+
+    record: str
+    provider: DnsProvider
+    token: str
+    """The provider's decrypted secret."""
+    closed_networks: list[str] | None
+    """The cluster's networks, for the SSRF guard; None if the provider may have any address."""
+    dns: DnsClient
 
 
 class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,6 +58,8 @@ class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The ACME account's private key, in PEM."""
     request: str
     """The certificate signing request, in PEM."""
+    challenge: DnsChallenge | None = None
+    """The parameters of dns-01; None for http-01."""
 
 
 class AcmeOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -90,6 +106,7 @@ class AcmeNetwork:
     port: int = 80
     secure_port: int = 443
     tls_context: Callable[[], ssl.SSLContext] = _system_context
+    dns_client: Callable[[], DnsClient] = lambda: DnsClient(HostResolvers().current().servers)
 
     async def check(self, name: str, token: str, thumbprint: str) -> Mapping[str, bool]:
         """Rehearse an http-01 challenge for the domain `name`; return for each of its IP addresses whether it passes.

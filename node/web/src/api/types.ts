@@ -703,6 +703,26 @@ export interface DnsLookupInput extends Resource {
   readonly query: string;
 }
 
+export interface DnsProvider extends Resource {
+  readonly accessKey: string | null;
+  readonly accountId: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly driver: "cloudflare" | "digitalocean" | "powerdns" | "route53";
+  readonly kind: string | null;
+  readonly name: string;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "active" | "removed";
+  readonly token: string | null;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly url: string | null;
+  readonly uuid: string | null;
+}
+
 export interface DnsService extends Resource {
   readonly accountId: string | null;
   readonly anonymousVolumes: readonly string[] | null;

@@ -13,6 +13,7 @@ import { RowMenu } from "../../parts/row-menu.tsx";
 import type { Column } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
 import { formatAgo, formatTime, speak } from "../../words/index.ts";
+import { DnsProviders } from "./dns-providers.tsx";
 
 const words = speak(
   {
@@ -70,6 +71,7 @@ export default function Certificates() {
       keyOf={(row) => row.id}
       textOf={(row) => `${row.name}\n${namesOf(row)}\n${row.issuer}`}
     >
+      <DnsProviders />
       {asked?.verb === "add" && <Edit onClose={close} />}
       {asked?.verb === "replace" && <Edit row={asked.row} onClose={close} />}
       {asked?.verb === "delete" && (
