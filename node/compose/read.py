@@ -25,9 +25,13 @@ from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name,
 from node.compose.references import check_services, mark_references
 from node.compose.templated import ProjectFiles
 from node.compose.units import UnitResolver
+from node.state.rules.domains import is_host_name
 from node.state.rules.secret_references import references_in
+from node.state.traffic.certificates import encoded_address
 
 MAX_SERVICES = 5000
+SCHEME_VARIABLE = "CORRAL_SCHEME"
+"""The variable with the URL scheme that suits a stack's domains."""
 
 _ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![0-9])")
 
@@ -100,6 +104,7 @@ def read_project(given: ComposeInput) -> Project:
     of_stack = _TrackedVariables(given.stack_variables(name))
     variables.maps += [of_stack, files.defaults()]
     variables["COMPOSE_PROJECT_NAME"] = name
+    variables.maps.append({SCHEME_VARIABLE: _default_scheme(variables)})
     *documents, of_rancher = parsed or files.parse(variables)
     reading.references.update(references_in([list(each.values()) for each in variables.maps]))
     merger = Merger(given.folder)
@@ -112,6 +117,13 @@ def read_project(given: ComposeInput) -> Project:
     project = _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
     project = with_settings(replace(project, folder=given.folder), [top for tops in documents for top in tops])
     return replace(project, from_stack=tuple(sorted(each for each in of_stack if each in of_stack.accessed)))
+
+
+def _default_scheme(variables: ChainMap[str, str]) -> str:
+    """Return `http` if a variable is a domain with a private address in it, for which no client trusts HTTPS."""
+    merged = {name: value for each in reversed(variables.maps) for name, value in each.items()}
+    addresses = map(encoded_address, filter(is_host_name, merged.values()))
+    return "http" if any(each and not each.is_global for each in addresses) else "https"
 
 
 def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: Sequence[Mapping[str, Value]]) -> str:

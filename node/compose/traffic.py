@@ -116,7 +116,10 @@ def read_domains(settings: EntrySettings, launch: LaunchConfig) -> tuple[Domain,
 
 def _domain(value: Value, launch: LaunchConfig) -> Domain:
     if not isinstance(value.content, dict):
-        return parse_domain(value.text(), launch)
+        text = value.text()
+        domain = parse_domain(text.removeprefix("https://").removeprefix("http://"), launch)
+        is_plain = text.startswith("http://")
+        return msgspec.structs.replace(domain, options=DomainOptions(plain_http=True)) if is_plain else domain
     settings = read_keys(value, "service.x-corral.domains")
     domain = parse_domain(required(value, settings, "domain").text(), launch)
     options = {key: _DOMAIN_OPTIONS[key](each) for key, each in settings.items() if key != "domain"}

@@ -23,6 +23,7 @@ from node.compose.document import ComposeError
 from node.compose.project import ComposeFiles
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Handler, Request, Response
+from node.plan.proposed_domains import proposed_suffix
 from node.ports import Unavailable
 from node.state.tables.catalog import BUILTIN, sources_of
 
@@ -231,7 +232,8 @@ def _read_template(call: Call, catalog: RenderedCatalog, folder: str, revision: 
         return "text/plain; charset=utf-8", readme.encode(errors="replace")[:MAX_FILE_BYTES]
     if not revision:
         return _json(call, catalog.render_template(template))
-    return _json(call, catalog.render_version(template, revision, call.query.get("stack", ""), call.now / 1000))
+    suffix = proposed_suffix(call.state, call.scope, call.urls.base.partition("://")[2].partition(":")[0])
+    return _json(call, catalog.render_version(template, revision, call.query.get("stack", ""), call.now / 1000, suffix))
 
 
 def _read_icon(catalog: RenderedCatalog, template: Template) -> tuple[str, bytes]:

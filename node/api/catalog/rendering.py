@@ -122,19 +122,19 @@ class RenderedCatalog:
             "versions": list(versions.values()),
         }
 
-    def render_version(self, template: Template, revision: str, stack: str, now: float) -> Json:
+    def render_version(self, template: Template, revision: str, stack: str, now: float, suffix: str) -> Json:
         """Return the API resource `templateVersion` for the version `revision` of `template`.
 
         Generated default answers, such as passwords, are made anew on each call.  They may depend on `stack`, the name
         of the stack to create, and on `now`, in epoch seconds.  If `stack` is empty, the template's folder name is
-        used.
+        used.  Generated domains end with `suffix`.
 
         Raises TemplateError or ComposeError if the version's files are invalid.
         """
         version, row = read_version(self.files, template, revision), self.render_template(template)
         own, later = self._versions(template)[revision], self.upgrades(template, revision, version.name)
         questions = read_questions(version.files)
-        generated = generated_defaults(questions, stack or row["folderName"], now, SystemRandom())
+        generated = generated_defaults(questions, stack or row["folderName"], now, SystemRandom(), suffix)
         readme = {"readme": f"{_url(own['id'])}?readme"} if version.readme else {}
         return {
             **row,

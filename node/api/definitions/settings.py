@@ -21,6 +21,7 @@ from node.model.images import image_name_error
 from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
+from node.plan.proposed_domains import DEFAULT_SUFFIX, SUFFIX_SETTING, is_suffix
 from node.state.resources.volumes import SHARED_SETTING, is_folder
 from node.state.rules.networks import ISOLATION_SETTING
 from node.state.site_access import CREATORS, CREATORS_SETTING
@@ -49,6 +50,7 @@ DEFAULTS = {
     URL_SETTING: "",
     "cattle.version": "",
     "docker.machine.version": "",
+    SUFFIX_SETTING: DEFAULT_SUFFIX,
     "engine.install.url": "",
     CREATORS_SETTING: CREATORS[0],
     "help.enabled": "true",
@@ -160,16 +162,18 @@ def _set(name: str, value: str | None) -> SetSetting:
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
     if value:
-        _check_acme(name, value)
+        _check_domain_setting(name, value)
         check_backup_setting(name, value)
     return SetSetting(name=name, value=value)
 
 
-def _check_acme(name: str, value: str) -> None:
+def _check_domain_setting(name: str, value: str) -> None:
     if name == DIRECTORY_SETTING and value != OFF and not _DIRECTORY.match(value):
         raise ApiError("InvalidFormat", f"{name} is `{OFF}` or a URL, such as {LETS_ENCRYPT}", field="value")
     if name == EMAIL_SETTING and not _EMAIL.match(value):
         raise ApiError("InvalidFormat", f"{name} is one address, such as ops@example.org", field="value")
+    if name == SUFFIX_SETTING and not is_suffix(value):
+        raise ApiError("InvalidFormat", f"{name} is a name like apps.example.com or {DEFAULT_SUFFIX}", field="value")
     if name == CA_SETTING:
         try:
             describe(value)

@@ -7,6 +7,7 @@ import shlex
 import sys
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote
@@ -213,7 +214,11 @@ def _read_version(session: ApiSession, versions: Sequence[Json], text: str, stac
     if not chosen:
         names = ", ".join(each["version"] for each in versions)
         raise CliError(f"there is no version {clean(text)} to choose", f"there are: {names}")
-    return session.client.get(f"{TEMPLATES}/{quote(chosen[0]['id'], safe=':')}", stack=stack)
+    path = f"{TEMPLATES}/{quote(chosen[0]['id'], safe=':')}"
+    query = {"stack": stack}
+    with suppress(CliError):  # `show` needs no environment.
+        query["projectId"] = session.environment["id"]
+    return session.client.get(path, **query)
 
 
 def _find_version(session: ApiSession, text: str, stack: str | None = None) -> tuple[Json, str]:

@@ -1,6 +1,8 @@
 """Queries for the TLS certificates of load balancers and domains. Private keys stay sealed (encrypted) here."""
 
 from collections.abc import Mapping
+from contextlib import suppress
+from ipaddress import IPv4Address
 
 import msgspec
 
@@ -131,4 +133,13 @@ def acme_directory(state: State) -> str:
 def is_public(name: str) -> bool:
     """Return whether a public authority may issue a certificate for a name."""
     _, dot, ending = name.rpartition(".")
-    return bool(dot) and ending not in _PRIVATE_TLDS
+    address = encoded_address(name)
+    return bool(dot) and ending not in _PRIVATE_TLDS and (address is None or address.is_global)
+
+
+def encoded_address(name: str) -> IPv4Address | None:
+    """Return the address in a name of a wildcard DNS service, such as `wiki.10-0-0-5.sslip.io`; else None."""
+    for label in (each for each in name.split(".") if each.count("-") == 3):
+        with suppress(ValueError):
+            return IPv4Address(label.replace("-", "."))
+    return None

@@ -10,7 +10,7 @@ import re
 import tomllib
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 import msgspec
@@ -20,6 +20,7 @@ from node.capabilities.catalog.templates.template import Files, Template, Templa
 from node.compose.beside import FILE_NAME
 from node.compose.document import ComposeError, ParseContext, SourceFile, Value, decode
 from node.compose.project import DOCKER_FILE, ComposeFiles
+from node.compose.read import SCHEME_VARIABLE
 from node.compose.syntax import parse_yaml, render_yaml
 from node.state.traffic.domains import parse_domain
 
@@ -47,6 +48,8 @@ _OWN_URL = re.compile(r"""([=:,][ "'\\\[]{0,4})http://([\w.-]*+\$\{(\w+)(?::?[-?
 
 Elsewhere, as in web server configurations, such a URL says where to listen.
 """
+_PLAIN_URL = re.compile(r"""[=:,][ "'\\\[]{0,4}(?:http|ws)://[\w.-]*+<domain>(?::80\b|(?![:\w.]))""")
+"""Matches an unencrypted URL of a domain as a setting's value, in the result of `Variables.preview`."""
 _SEALED_KEYS = frozenset({"environment", "command", "entrypoint", "healthcheck", "labels"})
 """The service keys whose values may contain a sealed password."""
 
@@ -219,7 +222,23 @@ class _Conversion:
             self._convert_service(name, service)
         for name in sorted(self._domains.keys() - top["services"].keys()):
             self._warn(f"the template has a domain for {name}, but no such service")
-        return _OWN_URL.sub(self._to_https, render_yaml({key: each for key, each in top.items() if each}))
+        return self._render_with_scheme()
+
+    def _render_with_scheme(self) -> str:
+        """Render the file with one scheme for domains and `http://` addresses, since browsers block mixed content."""
+        scheme, original = f"${{{SCHEME_VARIABLE}}}", self._render()
+        rewritten = _OWN_URL.sub(partial(self._with_scheme, scheme), original)
+        if _PLAIN_URL.search(self._variables.preview(rewritten)):
+            scheme = "http"
+            self._warn("its domains also serve unencrypted HTTP, since the application is told http:// or ws://")
+        elif rewritten == original:
+            return original
+        for name in self._domains.keys() & self._top["services"].keys():
+            self._top["services"][name]["x-corral"]["domains"] = [f"{scheme}://{each}" for each in self._domains[name]]
+        return self._render() if scheme == "http" else _OWN_URL.sub(partial(self._with_scheme, scheme), self._render())
+
+    def _render(self) -> str:
+        return render_yaml({key: each for key, each in self._top.items() if each})
 
     def _without_name(self, name: str, settings: Json) -> Json:
         """Return a volume or network without its own name, by which all stacks from the template would share it."""
@@ -227,10 +246,9 @@ class _Conversion:
             self._warn(f"the volume or network {name} is not external: the stack gets its own")
         return {key: each for key, each in settings.items() if key not in ("name", "external")}
 
-    def _to_https(self, url: re.Match[str]) -> str:
-        """Rewrite a domain's URL to HTTPS: the balancer redirects there, and browsers block mixed content."""
+    def _with_scheme(self, scheme: str, url: re.Match[str]) -> str:
         is_domain = self._variables.questions.get(url[3], {}).get("type") == "domain"
-        return f"{url[1]}https://{url[2]}" if is_domain else url[0]
+        return f"{url[1]}{scheme}://{url[2]}" if is_domain else url[0]
 
     def _plain(self, value: Value) -> Any:
         match value.content:

@@ -226,6 +226,18 @@ class Variables:
         defaults = {each["variable"]: _example(each) for each in asked}
         return self._spend(expand(value, defaults, lambda _: None))
 
+    def preview(self, converted: str) -> str:
+        """Return a converted compose file with default answers, and `<domain>` for each domain."""
+        answers = {name: "<domain>" if q["type"] == "domain" else _example(q) for name, q in self.questions.items()}
+
+        def answer(match: re.Match[str]) -> str:
+            try:
+                return self._spend(expand(match[0], answers, lambda _: None))
+            except VariableError:
+                return ""
+
+        return _COMPOSE_VARIABLE.sub(answer, converted)
+
     def with_defaults(self, marked: str) -> str:
         """Replace each mark in `marked` by its question's default answer, or by "0" if the question has no default.
 

@@ -14,6 +14,7 @@ from typing import Protocol
 
 from node.capabilities.catalog.templates.template import TemplateError
 from node.compose.project import stack_name
+from node.plan.proposed_domains import PRIVATE_SUFFIX
 
 MAX_LENGTH = 2048
 """The largest length that a question may request, as in `password:64`."""
@@ -35,11 +36,13 @@ class GeneratedQuestion(Protocol):
         """`KIND[:ARGUMENT]`, such as `password:32`; empty if the answer is not generated."""
 
 
-def generated_defaults(questions: Iterable[GeneratedQuestion], stack: str, now: float, rng: Random) -> dict[str, str]:
+def generated_defaults(
+    questions: Iterable[GeneratedQuestion], stack: str, now: float, rng: Random, suffix: str = PRIVATE_SUFFIX
+) -> dict[str, str]:
     """Return a new answer, by variable name, for each question with `generate`. Raises TemplateError.
 
-    `stack` is the new stack's name, with which generated domains begin. `now` is in seconds since 1970. Outside of
-    tests `rng` must be a SystemRandom.
+    Generated domains begin with `stack`, the new stack's name, and end with `suffix`. `now` is in seconds since 1970.
+    Outside of tests `rng` must be a SystemRandom.
     """
     # Tokens come last: they are signed with other answers.
     ordered = sorted(questions, key=lambda each: each.generate.startswith("jwt"))
@@ -49,8 +52,11 @@ def generated_defaults(questions: Iterable[GeneratedQuestion], stack: str, now: 
         try:
             if kind == "jwt":
                 answers[each.variable] = _token(argument, answers, int(now), rng)
+            elif kind == "domain":
+                label = stack_name(stack)[:50].rstrip("-") or "app"
+                answers[each.variable] = f"{label}-{rng.randbytes(3).hex()}.{suffix}"
             elif kind:
-                answers[each.variable] = _value(kind, argument, stack, now, rng)
+                answers[each.variable] = _value(kind, argument, now, rng)
         except (ValueError, RecursionError) as error:
             raise TemplateError(f"question {each.variable[:80]}: generate: {error}") from None
     return {each.variable: answers[each.variable] for each in ordered if each.generate}
@@ -61,13 +67,11 @@ def signing_variable(question: GeneratedQuestion) -> str:
     return question.generate.split(":")[1] if question.generate.startswith("jwt:") else ""
 
 
-def _value(kind: str, argument: str, stack: str, now: float, rng: Random) -> str:
+def _value(kind: str, argument: str, now: float, rng: Random) -> str:
     if kind in LENGTHS:
         return _random_text(kind, argument or str(LENGTHS[kind]), rng)
     word = rng.randbytes(3).hex()
     values = {
-        # A private name gets its certificate from the environment's own authority, and is never sent to another.
-        "domain": f"{stack_name(stack)[:50].rstrip('-') or 'app'}-{word}.internal",
         "email": f"admin-{word}@example.com",
         "milliseconds": str(int(now * 1000)),
         "port": str(rng.randrange(20_000, 30_000)),
@@ -76,7 +80,8 @@ def _value(kind: str, argument: str, stack: str, now: float, rng: Random) -> str
         "uuid": str(uuid.UUID(bytes=rng.randbytes(16), version=4)),
     }
     if kind not in values:
-        raise ValueError(f"expected one of {', '.join(sorted([*LENGTHS, *values, 'jwt']))}, got {kind[:40]!r}")
+        known = sorted([*LENGTHS, *values, "domain", "jwt"])
+        raise ValueError(f"expected one of {', '.join(known)}, got {kind[:40]!r}")
     return values[kind]
 
 

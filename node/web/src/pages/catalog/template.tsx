@@ -10,7 +10,7 @@ import {
 } from "../../api/catalog.ts";
 import { getText } from "../../api/client.ts";
 import type { Environment } from "../../api/types.ts";
-import { inEnvironment, mayCreate, me, schemas, store } from "../../context.ts";
+import { inEnvironment, mayCreate, me, projectId, schemas, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Choice } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
@@ -83,7 +83,7 @@ interface Props {
 function Versions({ template, versions, major, usual, stack }: Props) {
   const chosen =
     versions.find((each) => each.version === queryOf("version")) ?? versions.find((each) => each.id === usual);
-  const query = `stack=${encodeURIComponent(stack?.name ?? "")}`;
+  const query = `stack=${encodeURIComponent(stack?.name ?? "")}&projectId=${projectId.value ?? ""}`;
   const { value, error } = useLoaded<TemplateVersion>(chosen && `${TEMPLATES}/${pathPart(chosen.id)}?${query}`);
   // The form stays while another version is on its way.
   const last = useRef(value);

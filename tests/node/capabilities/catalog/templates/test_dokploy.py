@@ -164,6 +164,24 @@ def test_domains_are_questions_and_take_the_place_of_traefik() -> None:
     assert "whether it needs a login" in version.warnings[0]
 
 
+@pytest.mark.parametrize(
+    ("written", "name", "scheme"),
+    [
+        ("http", "shop.example.com", "https"),
+        ("http", "a.1-2-3-4.sslip.io", "https"),
+        ("http", "a.10-0-0-1.sslip.io", "http"),
+        ("https", "a.10-0-0-1.sslip.io", "https"),
+        ("${PROTOCOL:-http}", "shop.example.com", "http"),
+        ("ws${SECURE:+s}", "shop.example.com", "ws"),
+    ],
+)
+def test_domain_serves_the_scheme_that_the_application_is_told(written: str, name: str, scheme: str) -> None:
+    toml = 'variables.main = "${domain}"\nconfig.env = ["HOST=${main}", "SECURE="]\n' + DOMAIN + 'host = "${main}"'
+    config = planned(convert(toml, environment={"URL": written + "://${HOST}"}), main=name).services["web"].config
+    assert config.launch.environment == {"URL": f"{scheme}://{name}"}
+    assert config.domains[0].options.plain_http == (scheme != "https")
+
+
 def test_the_domain_of_a_sidekick_goes_to_its_service() -> None:
     services = {"tunnel": {"image": "a:1"}, "web": {"image": "b:1", "network_mode": "service:tunnel"}}
     assert [

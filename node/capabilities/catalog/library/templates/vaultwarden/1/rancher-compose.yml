@@ -4,7 +4,7 @@
   questions:
     - variable: DOMAIN
       label: Domain
-      description: A name that leads to your hosts. The proposed one is private, and needs a line in your /etc/hosts.
+      description: A name that leads to your hosts. The proposed one is good for a first try.
       type: domain
       required: true
       generate: domain
