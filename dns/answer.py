@@ -14,7 +14,7 @@ from ipaddress import ip_address
 from dnslib import CNAME, NS, PTR, RD, RR, SOA
 
 from dns import wire
-from dns.search import find_record, is_internal_name
+from dns.search import find_domain, find_record, is_internal_name
 from dns.wire import NOERROR, NXDOMAIN, Query, Rejected
 from dns.zone import NAMESERVER_ADDRESS, Alias, Network, Record, Zone
 
@@ -120,6 +120,9 @@ class _AnswerBuilder:
             return self._apex()
         if is_internal_name(zone, query.name):
             return self._empty(NXDOMAIN)
+        # Other records of a domain, such as MX, stay with its real name servers.
+        if query.qtype in _ADDRESS_BYTES and (record := find_domain(zone, query.name, suffixes)):
+            return self._from_record(record)
         address = parse_reverse(query.name)
         if address is not None:
             return self._reverse(address, networks)

@@ -8,7 +8,7 @@ leaves the cluster.  This module does no I/O.
 from collections.abc import Iterator
 from ipaddress import ip_address
 
-from dns.zone import Aname, Record, Zone, parse_networks, tasks_name
+from dns.zone import Aname, Record, Zone, domain_key, parse_networks, tasks_name
 
 TASKS = "tasks."
 """The prefix that asks for the addresses of a service's containers instead of its virtual IP."""
@@ -38,6 +38,13 @@ def find_record(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Record | No
     # Among several, a stable address without containers would refuse its share of the connections.
     serving = [each for each in record.targets if zone.names.get(tasks_name(each, zone.domain), zone.names.get(each))]
     return Aname(tuple(map(effective_name, serving or record.targets)))
+
+
+def find_domain(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Record | None:
+    """Return the addresses at which a client reaches the published domain `name`, or None."""
+    stack = suffixes[0].partition(".")[0] if len(suffixes) > 1 else ""
+    record = zone.names.get(domain_key(name, stack)) or zone.names.get(domain_key(name))
+    return zone.resolve(record) if record else None
 
 
 def find_name(zone: Zone, name: str, suffixes: tuple[str, ...]) -> str | None:

@@ -366,6 +366,14 @@ def tasks_name(name: str, domain: str = DEFAULT_DOMAIN) -> str:
     return f"{name.removesuffix(domain)}{TASKS_LABEL}.{domain}"
 
 
+def domain_key(name: str, stack: str = "") -> str:
+    """Return the name under which a published domain is stored for the clients in `stack`, or for all clients.
+
+    No service, link or alias can have such a name.
+    """
+    return f"{name}.{stack}.@stack" if stack else f"{name}.@all"
+
+
 def is_name(name: str) -> bool:
     """Say whether `name` is one that the zone may hold: lower-case, no final dot, labels that fit (RFC 1035 2.3.4)."""
     return len(name) <= MAX_NAME_CHARS and _NAME.match(name) is not None

@@ -97,7 +97,7 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     issued: tuple[int, ...] = ()
     """Like `orders`, but without the orders that are known to have failed."""
     challenge_record: Annotated[str, Since(5)] = ""
-    """The name of the TXT record of the latest order; empty if it used http-01."""
+    """The name of the TXT record of the latest order with dns-01; empty if all have used http-01."""
 
     @property
     def renew_at(self) -> int:

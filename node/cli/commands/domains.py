@@ -153,6 +153,7 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
             "next: point DNS at hosts of this environment, and open their ports 80 and 443; "
             "`node domain ls` shows when the certificate is there"
         )
+        session.note("for containers the name may now lead only to ports 80 and 443: see docs/traffic.md")
 
 
 @command.command(

@@ -181,7 +181,7 @@ class ZoneFeeder:
         return Part(
             "names",
             self.run,
-            wakes_on=("containers", "services", "stacks", "hosts", "gossip"),
+            wakes_on=("containers", "services", "stacks", "hosts", "domain_certificates", "gossip"),
             wake=self.wakeup.set,
             alarms=lambda: self.alarms,
             problem=lambda: self.problem,

@@ -29,6 +29,7 @@ from dns.zone import (
 from node.model import Container, Host, Service, State
 from node.plan.host.adopted import AdoptionIndex
 from node.plan.host.aliases import WORK_PER_STEP, Groups, ServiceNames
+from node.plan.host.domain_names import BALANCER_RECORD, domain_keys
 from node.plan.host.net_aliases import NetAliases, bare_alias
 from node.state.rules.engine import uses_cluster_dns
 from node.state.service_states import STATE_TRAITS
@@ -96,6 +97,7 @@ class NameRenderer:
 
         self._adopted = AdoptionIndex()
         self._aliases = NetAliases()
+        self._domain_keys: set[str] = set()
         self._dirty: dict[str, None] = {}
         """Names of containers and services that must be rendered, without the domain."""
 
@@ -107,8 +109,9 @@ class NameRenderer:
         yield from self._note_services(state)
         yield from self._note_containers(state)
         yield from self._note_lost(state, dead)
-        self._state = state
         names, forwards = self.table.names.mutate(), self.table.forwards.mutate()
+        yield from self._render_domains(names, state)
+        self._state = state
         yield from self._render(names, forwards, state)
         yield from self.services.render(names, self.left_out, self._aliases.note_other)
         yield from self._render_aliases(names, state)
@@ -254,6 +257,18 @@ class NameRenderer:
                 yield
         self._dirty = {}
         names.set(METADATA_NAME, (NAMESERVER_ADDRESS,))
+
+    def _render_domains(self, names: Mutation[Record], state: State) -> Iterator[None]:
+        tables = ("services", "stacks", "hosts", "domain_certificates")
+        if self._state is not None and all(getattr(state, each) is getattr(self._state, each) for each in tables):
+            return
+        old, self._domain_keys = self._domain_keys, domain_keys(state, self.environment_id)
+        for key in sorted(old - self._domain_keys):
+            names.drop(key)
+        for key in sorted(self._domain_keys - old):
+            names.set(key, BALANCER_RECORD)
+        if self._domain_keys:
+            yield
 
     def _external_record(self, name: str, state: State) -> Record:
         """Return what an active external service of this name stands for; health checks count only in balancers."""

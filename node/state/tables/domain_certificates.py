@@ -87,7 +87,7 @@ def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
     """
     row = _row_at_revision(txn, command)
     check_record_is_free(txn.view(), command, txn.at)
-    row = replace(row, challenge_record=command.challenge_record[:MAX_NAME])
+    row = replace(row, challenge_record=command.challenge_record[:MAX_NAME] or row.challenge_record)
     if command.is_checked:
         row = replace(row, failed_checks=0, problem="")
     row = replace(row, orders=(*row.orders, txn.at)[-KEPT_ORDERS:], issued=(*row.issued, txn.at)[-KEPT_ORDERS:])
