@@ -25,7 +25,7 @@ from node.api.v1 import Api
 from node.auth.access import Credentials, authenticate_caller
 from node.http.server.errors import ApiError
 from node.http.server.messages import Relay, Request, Response
-from node.http.server.routing import PathRoute
+from node.http.server.routing import PathRoute, Routes
 from node.http.server.server import serve
 from node.http.server.tls import TlsContextProvider
 from node.http.server.websocket import SocketServer
@@ -59,9 +59,7 @@ def api_part(
         )
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
-        api = Api(context, _sockets(context, feed, streams))
-        pages = ContainerProxy(streams, context.replica, context.keys, context.now_ms)
-        routes = make_routes(api, pages, orchestrator_relay(context, api, streams))
+        routes = api_routes(context, feed, streams)
         await serve(
             routes.handle,
             await listen(),
@@ -77,6 +75,13 @@ def api_part(
         )
 
     return Part("API", run)
+
+
+def api_routes(context: NodeContext, feed: Feed, streams: Streams) -> Routes:
+    """Return the routes of the API, the pages and the proxies."""
+    api = Api(context, _sockets(context, feed, streams))
+    pages = ContainerProxy(streams, context.replica, context.keys, context.now_ms)
+    return make_routes(api, pages, orchestrator_relay(context, api, streams))
 
 
 def orchestrator_relay(context: NodeContext, api: Api, streams: Streams) -> Relay:

@@ -10,12 +10,13 @@ from functools import partial
 
 import trio
 
+from node.api.api_domain import ApiDomainServer
 from node.api.audit.writer import AuditWriter
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
 from node.api.metrics.answers import MetricsHandler
 from node.api.operations import NodeOperations
-from node.api.serving import api_part, container_route
+from node.api.serving import api_part, api_routes, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
 from node.assembly.adapters import Adapters, Options
@@ -161,7 +162,10 @@ class Node:
         parts = [certificate.part, self._feed.part, self.upgrader.part]
         if guard is not None:
             route = partial(container_route, *served)
-            metadata = MetadataServer(base.me, base.consensus, guard, base.keys.lasting, route, base.seal_private)
+            domain = ApiDomainServer(base.me, base.consensus, partial(api_routes, *served))
+            metadata = MetadataServer(
+                base.me, base.consensus, guard, base.keys.lasting, route, base.seal_private, api_domain=domain
+            )
             parts += [guard.part, metadata.part]
         listen = base.adapters.open_api_listeners
         return [*parts, api_part(*served, listen=listen, contexts=certificate.shown.current, stop=self.api_stop)]

@@ -69,6 +69,8 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     kubernetes_image_prefix: str | None = None
     allows_host_privileges: Annotated[bool | None, Since(5)] = None
     """Whether its members and keys get privileges on hosts."""
+    api_domain: Annotated[str | None, Since(5)] = None
+    """The name under which to publish Corral's API and pages; empty ends that."""
 
 
 class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -57,6 +57,8 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     swarm: SwarmRecord | None = None
     is_confined: Annotated[bool, Since(5)] = False
     """Whether its members and keys have no privileges on hosts.  False in environments that release 0.4 has created."""
+    api_domain: Annotated[str, Since(5)] = ""
+    """The name under which its built-in balancer publishes Corral's API and pages; empty for none."""
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -101,6 +101,8 @@ def _domains(state: State) -> Choices:
     yield c.UpdateService, {"id": 1}  # Gives the service that domain, or takes it away.
     yield c.AddDomainIssuer, {"cert": PEM, "thumbprint": "a" * 43, **place, **secret}
     yield c.StoreDomainCertificate, {"chain": PEM, "begins": 0, "ends": state.last_at, **domain, **secret}
+    api_domain = "" if state.environments[DEFAULT_ENVIRONMENT_ID].api_domain else "b.a.example"
+    yield c.UpdateEnvironment, {"id": DEFAULT_ENVIRONMENT_ID, "api_domain": api_domain, "allows_host_privileges": True}
     yield c.AddDnsProvider, {"driver": "cloudflare", "url": "", "access_key": "", **domain, **secret}
     for provider in _live(state.dns_providers):
         yield c.RemoveDnsProvider, {"id": provider.id}

@@ -113,7 +113,7 @@ DOMAIN = Definition(
         "source": define(
             "enum",
             options=get_args(DomainSource),
-            description="where the service asks for the domain: in its field `domains`, or in a Traefik label",
+            description="what asks for it: the service's `domains`, a Traefik label, or the project's `apiDomain`",
         ),
         "state": define("enum", options=get_args(DomainState)),
         **TRANSITION_FIELDS,

@@ -41,6 +41,7 @@ from node.model.secret_purposes import token_purpose
 from node.plan.tokens import TokenCreator, new_token_uuid, why_invalid
 from node.ports import Unavailable
 from node.state.tables.members import find_account
+from node.state.traffic.domains import api_domains
 from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_token, token_secret_hash
 
 KEY_TIMEOUT = 1.0
@@ -274,11 +275,12 @@ def url_for_hosts(call: Call) -> str:
     """Return the API URL that other hosts should use to join the cluster.
 
     This is the setting `api.host` if it is set, else the URL that the client used.  Without the setting, a client that
-    came through loopback or the unix socket gets this host's own address.
+    came through loopback, the unix socket or the built-in balancer gets this host's own address.
     """
     if (url := read_api_host(call.state.settings.get(API_HOST, ""))) is not None:
         return url
-    if not call.caller.is_local and not call.urls.base.partition("://")[2].startswith(_LOOPBACK):
+    place = call.urls.base.partition("://")[2]
+    if not call.caller.is_local and not place.startswith(_LOOPBACK) and place not in api_domains(call.state).values():
         return call.urls.base
     host = host_of_node(call.state, call.consensus.node)
     return call.urls.base if host is None else api_url(host.address, host.api_port, call.node.plain_http)

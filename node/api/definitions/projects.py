@@ -134,6 +134,7 @@ def _may_change(call: Call, row: Environment) -> bool:
 def _values(call: Call, row: Environment) -> Values:
     values = common_values(row, kind="project", owner=row.id, state=row.state)
     values["accountId"] = None
+    values["apiDomain"] = row.api_domain or None
     values[_PRIVILEGES] = allows_host_privileges(call.state, row)
     return values | orchestration_values(row) | release_values(call.state, row)
 
@@ -145,6 +146,15 @@ def _read_privileges(call: Call, data: Input, current: bool) -> bool | None:
     if call.caller.kind != "admin":
         raise ApiError("Forbidden", "only administrators decide about privileges on hosts: ask one", field=_PRIVILEGES)
     return not current
+
+
+def _read_api_domain(call: Call, data: Input, current: str) -> str | None:
+    """Return the new domain of the API, or None if it stays."""
+    if (wanted := (data.get("apiDomain", current) or "").lower()) == current:
+        return None
+    if call.caller.kind != "admin":
+        raise ApiError("Forbidden", "only administrators publish the API: ask one", field="apiDomain")
+    return wanted
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -182,6 +192,7 @@ def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | De
         kubernetes_version=data.get("kubernetesVersion"),
         kubernetes_image_prefix=data.get("kubernetesImagePrefix"),
         allows_host_privileges=_read_privileges(call, data, shown[_PRIVILEGES]),
+        api_domain=_read_api_domain(call, data, row.api_domain),
     )
 
     async def if_empty(access: object) -> UpdateEnvironment:
@@ -220,6 +231,12 @@ _FIELDS = {
         CREATE | UPDATE,
         description="whether owners, members and keys of the environment may become root on its hosts, and so"
         " administer the whole cluster; only administrators change this",
+    ),
+    "apiDomain": define(
+        "string",
+        UPDATE | NULLABLE,
+        max_length=253,
+        description="the name under which its hosts publish this API and the pages; only administrators change this",
     ),
     "allowSystemRole": define(
         "boolean", CREATE | UPDATE, default=False, admin_only=True, later="there are no system roles"

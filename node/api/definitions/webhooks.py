@@ -21,6 +21,7 @@ from node.auth.keys import new_api_key
 from node.commands import AddWebhook, RemoveWebhook
 from node.http.server.errors import ApiError
 from node.model import RedeployStatus, Stack, State, Webhook
+from node.state.traffic.domains import api_domains
 
 PATH = "/v1-webhooks"
 """The path prefix of the secret webhook URLs."""
@@ -69,7 +70,8 @@ def _create(call: Call, data: Input) -> Creation:
     row = WebhookRow(
         stack, Webhook(key=own, name=data.get("name") or own, secret_hash=key.stored, issuer=issuer_of(call))
     )
-    url = f"{url_for_hosts(call)}{PATH}/{row.id}/{key.secret}"
+    base = min((f"https://{name}" for name in api_domains(call.state).values()), default=url_for_hosts(call))
+    url = f"{base}{PATH}/{row.id}/{key.secret}"
     return Creation(AddWebhook(id=stack.id, webhook=row.hook), {"url": url}, row.id)
 
 

@@ -25,6 +25,7 @@ from node.state.traffic.domains import (
     BUILT_IN_SERVICE,
     BUILT_IN_STACK,
     DomainSource,
+    api_domains,
     backend_service_ids,
     environments_with_traefik,
     is_built_in_balancer,
@@ -79,11 +80,15 @@ def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
         rows[row.id] = row
         if len(rows) % 500 == 0:
             yield
-    if not rows:
+    if not rows and not api_domains(state):
         return DomainRows()
     balancers = {
         row.environment_id: row for row in state.services.values() if is_built_in_balancer(row) and not is_leaving(row)
     }
+    for environment_id, name in api_domains(state).items():
+        if balancer := balancers.get(environment_id):
+            row = DomainRow(f"{format_id('service', balancer.id)}-api", Domain(name=name), balancer, "api")
+            rows[row.id] = row
     ordered = {(row.environment_id, row.name): row for row in state.domain_certificates.values()}
     environments = {row.service.environment_id for row in rows.values() if row.domain.options.certificate}
     uploaded = {(each, name): row for each in environments for name, row in uploaded_certificates(state, each).items()}
@@ -106,6 +111,8 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
         return _not_ready(
             call, balancer
         ), f"the balancer {_BALANCER} is ready on no host{f': {trouble}' if trouble else ''}"
+    if row.source == "api" and call.state.cluster.open_access:
+        return "inactive", "access control is off: `node access-control enable`"
     service, is_redirect = row.service, bool(row.domain.options.redirect)
     if not is_redirect and not STATE_TRAITS[service.state].runs:
         return "inactive", f"service {service.name} is stopped"

@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 CHANGES_AT_A_TIME = 100
 """Number of changes after which `find_gone` lets other tasks run."""
-_DOMAIN_TABLES = ("services", "containers", "domain_certificates")
+_DOMAIN_TABLES = ("services", "containers", "domain_certificates", "environments")
 
 Key = tuple[str, str]
 """Type and id of a resource."""

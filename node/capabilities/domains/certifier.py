@@ -94,6 +94,7 @@ class DomainCertifier:
                 "domain_issuers",
                 "domain_certificates",
                 "dns_providers",
+                "environments",
             ),
             wake=self.wakeup.set,
         )

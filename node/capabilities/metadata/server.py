@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 from urllib.parse import parse_qsl, unquote_plus
 
 import msgspec
@@ -23,7 +23,7 @@ from node.capabilities.metadata.plan import VERSIONS, Inventory, MetadataTree
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import KIB, HttpLimits, Request, Response
 from node.http.server.routing import PathRoute, Routes
-from node.http.server.server import serve
+from node.http.server.server import ConnectionPool, peer_of
 from node.http.server.websocket import SocketServer
 from node.model import Container, Service, State, host_of_node
 from node.network.overlay.address_guard import AddressGuard
@@ -83,6 +83,13 @@ class _ClientUsage:
     waits: list[trio.CancelScope] = field(default_factory=list)
 
 
+class BalancerServer(Protocol):
+    """The server that takes the built-in balancer's connections: node.api.api_domain."""
+
+    def is_balancer(self, address: str) -> bool: ...
+    async def serve(self, stream: trio.SocketStream) -> None: ...
+
+
 class MetadataServer:
     """Serves metadata to this host's containers.
 
@@ -98,8 +105,10 @@ class MetadataServer:
         key: Callable[[], bytes],
         api: Callable[[], PathRoute],
         seal_private: bytes = b"",
+        *,
+        api_domain: BalancerServer | None = None,
     ) -> None:
-        self._seal_private = seal_private
+        self._seal_private, self._api_domain = seal_private, api_domain
         self._me, self._replica, self._guard, self._key = me, replica, guard, key
         self._routes = cache(lambda: Routes(api()))
         self.wakeup = Wakeup()
@@ -128,11 +137,19 @@ class MetadataServer:
         task_status.started()
         listener = await self._listen()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(partial(serve, self.handle, [listener], upgrader=self.upgrade, limits=LIMITS))
+            pool = ConnectionPool(self.handle, LIMITS, self.upgrade)
+            nursery.start_soon(trio.serve_listeners, partial(self._dispatch, pool), [listener])
             while True:
                 await self.wakeup.wait(at_most=inf, min_interval=MIN_REFRESH_INTERVAL)
                 if any(client.waits for client in self._clients.values()):
                     await self._refresh()
+
+    async def _dispatch(self, pool: ConnectionPool, stream: trio.abc.Stream) -> None:
+        address, server = peer_of(stream)[0], self._api_domain
+        if server is None or not server.is_balancer(address):
+            await pool.run(stream)
+        elif isinstance(stream, trio.SocketStream) and await self._guard.cover(address):
+            await server.serve(stream)
 
     async def _listen(self) -> trio.abc.Listener[trio.abc.Stream]:
         while True:

@@ -195,6 +195,8 @@ def _find_domains(session: ApiSession, domains: Sequence[str], verb: str) -> dic
     for place in places:
         if place not in rows:
             raise CliError(f"no domain {clean(place[:100])!r}{session.where}", None, "see `node domain ls`")
+        if rows[place]["source"] == "api":
+            raise CliError(f"{place} leads to Corral's own pages", None, "`node env update NAME --api-domain ''`")
         if rows[place]["source"] == "label":
             try_ = "upgrade its service without that label, or with traefik.enable=false"
             raise CliError(f"{place} cannot be {verb} here", "it comes from a label for Traefik", try_)

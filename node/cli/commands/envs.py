@@ -111,11 +111,17 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
 
 
 @command.command(
-    "update", examples=("node env update ci --orchestration swarm", "node env update ci --host-privileges")
+    "update",
+    examples=(
+        "node env update ci --orchestration swarm",
+        "node env update ci --host-privileges",
+        "node env update ops --api-domain corral.example.com",
+    ),
 )
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.option("--description", help="Description.")
 @click.option("--orchestration", type=ORCHESTRATIONS, help="New orchestrator; the environment must be empty.")
+@click.option("--api-domain", metavar="NAME", help="Publish Corral's API and pages under this name; '' ends that.")
 @_host_privileges
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before allowing host privileges.")
 @output_options()
@@ -124,17 +130,21 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
 def update(
     session: ApiSession, /, environment_name: str, host_privileges: bool | None, yes: bool, **fields: Any
 ) -> None:
-    """Change the description, the orchestration or the host privileges of an environment."""
+    """Change the description, the orchestration, the host privileges or the API domain of an environment."""
+    fields["apiDomain"] = domain = fields.pop("api_domain")
     fields["allowHostPrivileges"] = host_privileges
     if not (body := {key: value for key, value in fields.items() if value is not None}):
-        raise click.UsageError("say what to change: --orchestration, --description or --host-privileges")
+        raise click.UsageError("say what to change: --orchestration, --description, --api-domain or --host-privileges")
     found = _find(session, environment_name)
-    if host_privileges is not None and "allowHostPrivileges" not in found.row:
+    if body.keys() & {"allowHostPrivileges", "apiDomain"} - found.row.keys():
         raise CliError("this host runs a release without that switch", None, "see `node upgrade --help`")
     if host_privileges:
         session.note(PRIVILEGES_WARNING)
         session.confirm(f"Allow host privileges in {clean(found.names[0])}?", yes=yes)
     changed = session.client.put(f"/v1/projects/{found.id}", body)
+    if domain:
+        session.note("next: point DNS at hosts of this environment; `node domain ls` shows the certificate")
+        session.note(f"then: `node ctx add NAME --url https://{clean(domain)}`; new webhooks use that name too")
     if host_privileges is False:
         session.note("Privileged containers keep running, and only administrators can change them: review them.")
     session.printer.one(changed, f"{found.id}  {clean(found.names[0])}  {changed.get('orchestration')}")

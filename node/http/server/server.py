@@ -179,10 +179,14 @@ class ConnectionPool:
         self._socket_counts: Counter[str] = Counter()
         self._handshakes: dict[_Connection, None] = {}
 
-    async def run(self, stream: trio.abc.Stream) -> None:
-        """Serve one connection until it ends.  Never raises: an error must not end other connections."""
+    async def run(self, stream: trio.abc.Stream, client: str = "") -> None:
+        """Serve one connection until it ends.  Never raises: an error must not end other connections.
+
+        `client` replaces the peer's address, if the peer is a proxy.
+        """
         try:
             connection = _Connection(stream, self)
+            connection.client = client or connection.client
             if self.places.has_room(connection.client):
                 with self.places.member(connection):
                     await connection.run()
@@ -247,7 +251,7 @@ class _Connection:
         self._pool = pool
         self._limits = pool.limits
         self._reset_parser()
-        self.client, self._is_local = _peer(stream)
+        self.client, self._is_local = peer_of(stream)
         self._waits: tuple[WaitingFor, trio.CancelScope] | None = None
         self._first = True
         self._head: RequestHead | None = None
@@ -553,7 +557,7 @@ def _too_large(limit: int) -> _Refused:
     return _Refused(http_error(413, f"a body may have {limit} bytes"))
 
 
-def _peer(stream: trio.abc.Stream) -> tuple[str, bool]:
+def peer_of(stream: trio.abc.Stream) -> tuple[str, bool]:
     """Return the client's address, and whether it uses the unix socket."""
     if not isinstance(stream, trio.SocketStream):
         return "", False

@@ -8,7 +8,14 @@ from node.model import LaunchConfig, Service, Stack, State
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.traffic.balancers import balancer_image, balancer_launch
-from node.state.traffic.domains import BUILT_IN_STACK, HTTP_PORT, HTTPS_PORT, is_built_in_balancer, published_domains
+from node.state.traffic.domains import (
+    BUILT_IN_STACK,
+    HTTP_PORT,
+    HTTPS_PORT,
+    api_domains,
+    is_built_in_balancer,
+    published_domains,
+)
 
 GRACE_MS = 60_000
 """How long a balancer outlives the last domain, so that a recreated stack need not wait for a new one."""
@@ -35,7 +42,7 @@ class BuiltInBalancers:
         This is a generator that yields to let other tasks run.
         """
         state, now = plan.state, plan.now
-        wanted = {row.environment_id for _, row, _ in published_domains(state)}
+        wanted = {row.environment_id for _, row, _ in published_domains(state)} | api_domains(state).keys()
         yield
         stacks = {row.environment_id: row for row in state.stacks.values() if _is_reserved(row)}
         balancers = _balancers(state) if stacks else {}

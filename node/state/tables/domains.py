@@ -5,21 +5,23 @@ command, so a domain may move from one service to another within one upgrade of 
 """
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
 
-from node.commands import AddBuiltInBalancer, CreateService, SingleCommand
-from node.model import BalancerConfig, Certificate, Domain, Done, RefusedError, Service, Stack
+from node.commands import AddBuiltInBalancer, CreateService, SingleCommand, UpdateEnvironment
+from node.model import BalancerConfig, Certificate, Container, Domain, Done, Environment, RefusedError, Service, Stack
+from node.state.confinement import allows_host_privileges
 from node.state.handlers import handles
-from node.state.protection import Protection
+from node.state.protection import Protection, launches_in
 from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
-from node.state.rules.domains import check_domains, is_wildcard, route_of, why_unreachable, wildcard_over
+from node.state.rules.domains import check_domains, is_host_name, is_wildcard, route_of, why_unreachable, wildcard_over
 from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
 from node.state.traffic.certificates import certificates_by_name
-from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in_balancer
-from node.state.traffic.endpoints import requested_domains
+from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, api_domains, is_built_in_balancer
+from node.state.traffic.endpoints import requested_domains, served_endpoints
 from node.state.traffic.traefik import read_labels, truncate_domains
 from node.state.txn import Txn
 
@@ -61,6 +63,8 @@ def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any
     """
     changed: list[tuple[Service | None, Service]] = []
     for old, new in written:
+        if isinstance(command, UpdateEnvironment) and type(new) is Environment and new.api_domain:
+            _check_api_domain(txn, old, new)
         if type(new) is not Service and type(new) is not Stack:
             continue
         if not isinstance(command, AddBuiltInBalancer):
@@ -103,6 +107,24 @@ def _waiting(txn: Txn, key: ClaimKey) -> Iterable[int]:
     return txn.domain_claims.waiting.get(key, ())
 
 
+def _check_api_domain(txn: Txn, old: Environment, new: Environment) -> None:
+    name, refuse = new.api_domain, partial(RefusedError, field="apiDomain")
+    if not is_host_name(name):
+        raise refuse("InvalidFormat", f"expected a host name such as corral.example.com, got {name[:80]!a}")
+    if not allows_host_privileges(txn.view(), new):
+        why = "its members and keys can enter the balancer, and would get the sessions of administrators"
+        raise refuse("Conflict", f"only an environment with --host-privileges can have an --api-domain: {why}")
+    if name != old.api_domain and txn.cluster.open_access:
+        raise refuse("Conflict", "every visitor would be an administrator: `node access-control enable` first")
+    if any((each, name) in txn.domain_claims.holders for each in txn.table(Environment)):
+        raise refuse("NotUnique", f"{name} is the domain of a service: remove it there first")
+    rows: list[Service | Container] = [*txn.table(Service).values(), *txn.table(Container).values()]
+    for row in rows if name != old.api_domain else ():
+        is_suspect = row.environment_id == new.id and row.removed is None and row.is_confined
+        if is_suspect and served_endpoints(row, launches_in(row)) & {":80", ":443"}:
+            raise refuse("Conflict", f"{row.name} publishes port 80 or 443, and would get the requests: remove that")
+
+
 def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
     """Keep users from creating the built-in balancer or its stack, and from turning either into something else."""
     if isinstance(new, Stack):
@@ -124,7 +146,10 @@ def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
     check_domains(row.domains)
     if why := why_unreachable(row):
         raise RefusedError("InvalidOption", f"{row.name} can have no domains: {why}", "domains")
+    reserved = api_domains(txn.view()).values()
     for domain in row.domains:
+        if domain.name in reserved:
+            raise RefusedError("NotUnique", f"{domain.name} leads to Corral's own pages: use another name", "domains")
         for other in _other_holders(txn, row, domain.name):
             title = f"{txn.table(Stack)[other.stack_id].name}/{other.name}"
             if other.stack_id != row.stack_id:
@@ -180,7 +205,8 @@ def _grant_labels(txn: Txn, row: Service) -> None:
         return
     room = MAX_ENVIRONMENT_DOMAINS - txn.domain_claims.counts[row.environment_id] + len(row.label_domains)
     free = (each for each in wanted if next(iter(_other_holders(txn, row, each.name)), row).stack_id == row.stack_id)
-    granted = truncate_domains(tuple(free), max(0, room))
+    reserved = api_domains(txn.view()).values()
+    granted = truncate_domains(tuple(each for each in free if each.name not in reserved), max(0, room))
     if (added := _count_users(granted) - _count_users(row.label_domains)) > 0 and added > _room_for_users(txn, row):
         granted = ()
     refused = tuple(dict.fromkeys(each.name for each in wanted if each not in granted))

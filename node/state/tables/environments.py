@@ -190,6 +190,7 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
         msgspec.structs.replace(
             row,
             name=row.name if command.name is None else command.name,
+            api_domain=row.api_domain if command.api_domain is None else command.api_domain,
             description=row.description if command.description is None else command.description,
         )
     )

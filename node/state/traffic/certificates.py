@@ -9,7 +9,7 @@ import msgspec
 from node.model import Certificate, DnsProvider, DomainCertificate, DomainIssuer, SealedSecret, Service, State
 from node.model.secret_purposes import domain_purpose
 from node.state.resources.domain_claims import claimed_by
-from node.state.traffic.domains import domains_of
+from node.state.traffic.domains import api_domains, domains_of
 
 DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
 """Cluster settings for the ACME server: its URL, a contact address, and the CAs to trust if it is private."""
@@ -70,7 +70,8 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
 def domain_names(state: State, environment_id: int) -> set[str]:
     """Return the host names that an environment publishes as domains, and for which hosts must get certificates."""
     domains = [domain for domain, _ in domains_of(state, environment_id)]
-    return {each.name for each in domains} - {each.name for each in domains if each.options.certificate}
+    names = {each.name for each in domains} - {each.name for each in domains if each.options.certificate}
+    return names | {own} if (own := api_domains(state).get(environment_id)) else names
 
 
 def certificates_by_name(rows: Mapping[int, Certificate], environment_id: int) -> dict[str, Certificate]:

@@ -13,8 +13,8 @@ from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port
 from node.state.traffic.traefik import is_traefik, read_labels
 
-DomainSource = Literal["field", "label"]
-"""Where a service requests a domain: in its `domains` field, or in Traefik labels."""
+DomainSource = Literal["field", "label", "api"]
+"""Where a service requests a domain: in its `domains` field, or in Traefik labels; `api` is Corral's own."""
 DomainRequest = tuple[LaunchConfig, tuple[Domain, ...]]
 """Both sources of a service's domains: its launch config with the labels, and its field `domains`."""
 
@@ -157,6 +157,11 @@ def domains_of(state: State, environment_id: int) -> Iterator[tuple[Domain, Serv
     A domain occurs more than once if several services of a stack request it with Traefik labels.
     """
     return ((domain, row) for domain, row, _ in published_domains(state) if row.environment_id == environment_id)
+
+
+def api_domains(state: State) -> dict[int, str]:
+    """Return the names under which Corral's own API and pages are published, by environment id."""
+    return {row.id: row.api_domain for row in state.environments.values() if row.api_domain and row.removed is None}
 
 
 def backend_service_ids(row: Service) -> tuple[int, ...]:

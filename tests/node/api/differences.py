@@ -31,6 +31,7 @@ DIFFERENCES = (
         r"\w*(github|ldap)config field \w+\.(default|maxLength|minLength|nullable|options|required|type).*",
         "a setting with a default may be left out; the secret is a password; GitHub's site access starts restricted",
     ),
+    (r"project field extra apiDomain", "the API and the pages under a domain"),
     (r"type dnsProvider|\w+ links extra dnsProviders", "zones for the challenge dns-01"),
     (r"type alert(Receiver|Silence)|\w+ links extra alert(Receivers|Silences)", "Rancher 1.0 told nobody of problems"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),

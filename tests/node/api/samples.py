@@ -78,6 +78,7 @@ SAMPLES: dict[str, Any] = {
     "networkMode": "bridge",
     "password.secretValue": PASSWORD,
     "ports": ["8081:80/tcp"],
+    "project.apiDomain": "corral.example",
     "project.kubernetesVersion": "1.34.3",
     "project.members": [{"externalId": "1a1", "role": "owner"}],
     "rancherCompose": "added: {scale: 2}",
@@ -130,6 +131,7 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
 }
 """Fields that a new one needs although its schema does not say so."""
 BESIDE: Mapping[str, Mapping[str, Any]] = {
+    "project.apiDomain": {"allowHostPrivileges": True},
     "dnsProvider.accessKey": {"driver": "route53"},
     "dnsProvider.url": {"driver": "powerdns"},
     "catalogSource.username": {"password": "a token"},

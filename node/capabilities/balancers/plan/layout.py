@@ -12,6 +12,7 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 from msgspec.structs import replace
 
+from dns.zone import NAMESERVER_ADDRESS
 from node.capabilities.balancers.plan.targets import (
     BalancerTargets,
     ExternalServer,
@@ -22,8 +23,9 @@ from node.capabilities.balancers.plan.targets import (
 from node.model import NO_OPTIONS, BalancerConfig, Domain, DomainOptions, PortRule, Service, State, Stickiness
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.domains import find_domain_fault, is_wildcard, wildcard_over
+from node.state.rules.published import METADATA_PORT
 from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
-from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, domains_of
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, api_domains, domains_of
 from node.state.traffic.port_rules import port_rules
 from node.state.traffic.proxies import TrustedProxies, gateway_addresses, trusted_proxies
 
@@ -126,7 +128,7 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
     ordered = [backends[name] for name in sorted(backends.keys() & used)]
     needs_gateways = any(proxies) or any(each.options.allow for each in ordered)
     external = share_servers([finder.external_servers(each.sources) for each in ordered])
-    return BalancerLayout(
+    layout = BalancerLayout(
         listeners=tuple(listeners[port] for port in sorted(listeners)),
         backends=tuple(replace(each, external=found) for each, found in zip(ordered, external, strict=True)),
         certificates=served_certificates(state, service),
@@ -140,6 +142,15 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
         protocol_proxies=tuple(map(str, proxies.by_protocol)),
         gateways=tuple(sorted(gateway_addresses(state))) if needs_gateways else (),
     )
+    api_domain = api_domains(state).get(service.environment_id)
+    return _with_api(layout, api_domain) if api_domain and config.is_built_in else layout
+
+
+def _with_api(layout: BalancerLayout, name: str) -> BalancerLayout:
+    """Send all requests for `name` to this host's daemon, which itself redirects plain HTTP (node.api.api_domain)."""
+    backend = Backend("corral_api", True, (), (ExternalServer(NAMESERVER_ADDRESS, METADATA_PORT, send_proxy=True),))
+    listeners = (replace(each, routes=(HostRoute(name, "", backend.name), *each.routes)) for each in layout.listeners)
+    return replace(layout, listeners=tuple(listeners), backends=(*layout.backends, backend))
 
 
 def plan_targets(layout: BalancerLayout, finder: TargetFinder) -> BalancerTargets:

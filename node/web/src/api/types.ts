@@ -786,7 +786,7 @@ export interface Domain extends Resource {
   readonly path: string | null;
   readonly port: number;
   readonly serviceId: string;
-  readonly source: "field" | "label";
+  readonly source: "field" | "label" | "api";
   readonly state: "active" | "activating" | "degraded" | "inactive";
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
@@ -1708,6 +1708,7 @@ export interface ProcessInstance extends Resource {
 export interface Project extends Resource {
   readonly allowHostPrivileges: boolean;
   readonly allowSystemRole: boolean;
+  readonly apiDomain: string | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly description: string | null;

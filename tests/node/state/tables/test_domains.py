@@ -102,6 +102,25 @@ def test_name_is_taken_out_of_a_wildcard_only_by_who_may_change_its_stack(taking
     done(done(protected, taking), c.UpdateService(id=2, scale=2, is_restricted=True))
 
 
+PUBLISH_API = c.UpdateEnvironment(id=5, api_domain=LOGIN.name, allows_host_privileges=True)
+
+
+def test_api_is_published_only_where_the_balancer_gives_nobody_more_rights() -> None:
+    state, confine = site(), c.UpdateEnvironment(id=5, allows_host_privileges=False)
+    assert "sessions" in refusal(done(state, confine), replace(PUBLISH_API, allows_host_privileges=None))
+    assert "sessions" in refusal(done(state, PUBLISH_API), confine)
+    squatter = create(2, launch=launch(ports=("443:443",)), is_restricted=True)
+    assert "port 80 or 443" in refusal(done(state, squatter), PUBLISH_API)
+    assert "access-control" in refusal(replace(state, cluster=replace(state.cluster, open_access=True)), PUBLISH_API)
+
+
+def test_name_of_the_api_belongs_to_no_service() -> None:
+    assert "domain of a service" in refusal(site(domains=(LOGIN,)), PUBLISH_API)
+    state = done(site(), PUBLISH_API)
+    assert "own pages" in refusal(state, create(2, replace(LOGIN, path="/v1")))
+    assert targets(done(state, create(2, launch=routed(LOGIN.name)))) == targets(state)
+
+
 def test_state_checks_domains_whoever_sends_them() -> None:
     assert "expected a host name" in refusal(site(), create(1, Domain(name="a.example\nbind :1")))
     assert "twice" in refusal(site(), c.UpdateService(id=1, domains=(SHOP, Domain(name=SHOP.name, port=81))))
