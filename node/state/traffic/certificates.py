@@ -1,6 +1,6 @@
 """Queries for the TLS certificates of load balancers and domains. Private keys stay sealed (encrypted) here."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address
 
@@ -9,6 +9,7 @@ import msgspec
 from node.model import Certificate, DnsProvider, DomainCertificate, DomainIssuer, SealedSecret, Service, State
 from node.model.secret_purposes import domain_purpose
 from node.state.resources.domain_claims import claimed_by
+from node.state.rules.domains import is_wildcard, wildcard_over
 from node.state.traffic.domains import api_domains, domains_of
 
 DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
@@ -16,6 +17,8 @@ DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 OFF = "off"
 """The value of DIRECTORY_SETTING that disables ACME."""
+MAX_FILTER_NAMES = 250
+"""The most names in one line of a `crt-list`, which HAProxy limits to 64 KiB."""
 _PRIVATE_TLDS = frozenset({
     "alt", "arpa", "corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localdomain",
     "localhost", "onion", "private", "test",
@@ -97,6 +100,15 @@ def names_served_with(services: Mapping[int, Service], certificate: Certificate)
 def issuer_of(state: State, environment_id: int) -> DomainIssuer | None:
     """Return an environment's own CA and ACME account, or None until a host creates them for its first domain."""
     return next((row for row in state.domain_issuers.values() if row.environment_id == environment_id), None)
+
+
+def sni_filter(name: str, served: Iterable[ServedCertificate]) -> str:
+    """Return the filter of HAProxy's `crt-list` for the certificate of `name`.
+
+    HAProxy prefers a wildcard's ECDSA certificate to an exact name's RSA one, so uploaded ones must be excepted.
+    """
+    uploaded = (each.name for each in served if each.purpose != domain_purpose(each.name)) if is_wildcard(name) else ()
+    return " !".join([name, *(each for each in uploaded if each != name == wildcard_over(each))][:MAX_FILTER_NAMES])
 
 
 def challenge_thumbprint(state: State, environment_id: int) -> str:

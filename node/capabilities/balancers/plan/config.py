@@ -29,7 +29,7 @@ from node.capabilities.balancers.plan.layout import (
 from node.capabilities.balancers.plan.targets import BalancerTargets, ContainerServer, ExternalServer
 from node.model import HealthCheck, Stickiness
 from node.state.rules.health_checks import read_request_line
-from node.state.traffic.certificates import ServedCertificate
+from node.state.traffic.certificates import ServedCertificate, sni_filter
 
 CONNECT_TIMEOUT = 2
 """Seconds that HAProxy waits for a connection to a target before it tries another."""
@@ -128,7 +128,7 @@ def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyCo
     """Render `haproxy.cfg` and the files that it refers to, for a layout and its current target containers."""
     maps: dict[str, str] = {}
     certificates = {f"{digest_of(each)}.pem": each for each in layout.certificates}
-    served = [f"{file} {each.name}".strip() for file, each in certificates.items()]
+    served = [f"{file} {sni_filter(each.name, layout.certificates)}".strip() for file, each in certificates.items()]
     pages = _ERROR_PAGES if layout.is_built_in else ()
     head = [_GLOBAL, *_custom(layout.custom_global), _DEFAULTS, *pages, *_custom(layout.custom_defaults)]
     head += [
