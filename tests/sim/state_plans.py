@@ -37,7 +37,8 @@ def _hosts_with_data(state: State, service: Service) -> set[int]:
     rows = (row for row in state.containers.values() if OWN_DATA in row.launch.data_volumes)
     used = {row.host_id for row in rows if row.removed is None or row.seen.starts}
     hosts = (row for row in state.hosts.values() if row.environment_id == service.environment_id)
-    return {row.id for row in hosts if row.removed is None and (row.id in used or row.volumes)}
+    name = OWN_DATA.partition(":")[0]
+    return {row.id for row in hosts if row.removed is None and (row.id in used or name in dict(row.volumes))}
 
 
 def _named(state: State, service: Service, name: str) -> Service | None:
