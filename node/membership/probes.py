@@ -19,6 +19,7 @@ from ipaddress import ip_address
 import msgspec
 import trio
 
+from node.network.dialing import forbid_fragments
 from protocol.probe import (
     MAGIC,
     MAX_PROBE_BYTES,
@@ -44,7 +45,6 @@ MAX_TCP_PROBES = 16
 """Connections that a listener serves at the same time; others wait in the kernel's queue."""
 
 # From linux/in.h and linux/in6.h; the socket module has no names for them.
-_IP_MTU_DISCOVER, _IPV6_MTU_DISCOVER, _PMTUDISC_PROBE = 10, 23, 3
 _SO_ATTACH_FILTER, _IP_PKTINFO = 26, 8
 
 
@@ -168,14 +168,6 @@ def _error_text(error: OSError) -> str:
 
 def _socket(address: str, kind: int) -> trio.socket.SocketType:
     return trio.socket.socket(socket.AF_INET6 if ip_address(address).version == 6 else socket.AF_INET, kind)
-
-
-def forbid_fragments(sock: trio.socket.SocketType) -> None:
-    """Make a socket set the DF flag and ignore the path MTU that the kernel knows, in order to measure it."""
-    if sock.family == socket.AF_INET6:
-        sock.setsockopt(socket.IPPROTO_IPV6, _IPV6_MTU_DISCOVER, _PMTUDISC_PROBE)
-    else:
-        sock.setsockopt(socket.IPPROTO_IP, _IP_MTU_DISCOVER, _PMTUDISC_PROBE)
 
 
 class ProbeListener:

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import trio
 
-from node.membership.probes import forbid_fragments
+from node.network.dialing import forbid_fragments
 from node.network.overlay.packets import ECHO_REPLY, IP_HEADER_BYTES, echo_request
 
 SIZES = (8880, 3936, *range(1440, 1136, -16), 1024, 576)

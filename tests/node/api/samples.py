@@ -53,6 +53,7 @@ SAMPLES: dict[str, Any] = {
     "dnsProvider.name": "example.com",
     "dnsSearch": ["example.com"],
     "dockerCompose": "added: {image: nginx}",
+    "domainOptions": {"www.example": {"plainHttp": True}},
     "domains": ["www.example:80"],
     "enableSecondFactorInput.password": PASSWORD,
     "enableSecondFactorInput.secondFactor": totp.code_at("A" * totp.KEY_CHARS, START // totp.STEP_MS),
@@ -135,6 +136,10 @@ BESIDE: Mapping[str, Mapping[str, Any]] = {
     "dnsProvider.accessKey": {"driver": "route53"},
     "dnsProvider.url": {"driver": "powerdns"},
     "catalogSource.username": {"password": "a token"},
+    **{
+        f"{each}.domainOptions": {"domains": SAMPLES["domains"]}
+        for each in ("service", "dnsService", "externalService")
+    },
     "environment.rancherCompose": {"dockerCompose": SAMPLES["dockerCompose"]},
 }
 """Fields that make sense only with others."""
