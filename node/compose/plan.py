@@ -130,6 +130,8 @@ class PlanEntry:
     """A note for the user on effects that are not evident from the files."""
     abandons_data: bool = False
     """Whether the upgrade is allowed to drop volumes that the old containers write to."""
+    lifted_restrictions: str = ""
+    """The restrictions that the whole plan takes from domains, in words."""
     made_read_only: str = ""
     """The volumes of relative paths that read-only copies replace, for which the user's consent is still needed."""
     wanted: ComposeService | None = None
@@ -205,6 +207,7 @@ def _note_lifted_restrictions(plan: Sequence[PlanEntry], stack: RunningStack) ->
             after[name] = (old[0] if old and "upgrade" not in each.steps else new.launch), new.domains
     if lifted := ", ".join(lifted_restrictions(before.values(), after.values())):
         entry = next((each for each in changing if "route" in each.steps), changing[0])
+        entry.lifted_restrictions = lifted
         entry.note = "; ".join(filter(None, (entry.note, f"the files remove the restriction {lifted}")))
 
 

@@ -241,7 +241,7 @@ def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool) -> PlanO
     "--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades, which rules out a rollback."
 )
 @click.option("--rollback", "-r", is_flag=True, help="Only go back to what served last.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask when a rollback, an orphan or a new `:ro` affects data.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask when data is affected, or a domain loses a restriction.")
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
 @click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
 @click.option(
@@ -304,6 +304,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         _print_plan(session, plan, f"nothing to do in stack {deployment.stack.name}")
         return
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
+    deployment.confirm_opened_domains(plan, yes=yes)
     deployment.confirm_left_data(plan, yes=yes or options.abandon_data)
     if pull and (outdated := deployment.pull(names, cached=False)):
         plan = deployment.plan(services, replace(options, new_builds=outdated))

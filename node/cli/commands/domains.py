@@ -242,12 +242,21 @@ def update(session: ApiSession, /, domain: str, allow_all: bool, rm_user: tuple[
 
 @command.command("rm", examples=("node domain rm shop.example.com", "node domain rm shop.example.com/api"))
 @click.argument("domains", nargs=-1, required=True, metavar="NAME[/PATH]...")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask if a restricted path falls to a shorter one.")
 @wait_options()
 @connection_options()
 @pass_session
-def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
+def rm(session: ApiSession, domains: tuple[str, ...], yes: bool) -> None:
     """Stop publishing domains; their services stay."""
     rows = _find_domains(session, domains, "removed")
+    staying = [row for row in session.list("domain") if _domain_key(row["url"]) not in rows]
+    for place, row in rows.items():
+        path = (row["path"] or "").lower()
+        shorter = any(each["name"] == row["name"] and path.startswith((each["path"] or "").lower()) for each in staying)
+        if shorter and {"allow", "basicAuth", "rateLimit"}.intersection(row.get("options") or ()):
+            session.confirm(
+                f"Requests for {place} will go to a shorter path, without its restrictions. Go on?", yes=yes
+            )
     for place in rows:
         path = session.path("service", rows[place]["serviceId"])
         session.client.put(

@@ -122,6 +122,11 @@ class Deployment:
             self._warn_of_reruns(each)
         self.report.legacy(f"Project [{self.stack.name}]: Project started")
 
+    def confirm_opened_domains(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
+        """Ask before `plan` takes a restriction from a domain, which may have been set by hand.  Raises CliError."""
+        for lifted in filter(None, (each.lifted_restrictions for each in plan)):
+            self.stack.session.confirm(clean(f"The files lack the restriction {lifted}. Remove it?"), yes=yes)
+
     def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
         """Ask before `plan` leaves data behind: in paths that get `:ro`, or in the anonymous volumes of orphans.
 

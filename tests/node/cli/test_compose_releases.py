@@ -151,3 +151,10 @@ def test_up_warns_of_orphans_and_down_prints_as_docker_compose(compose: Compose)
     assert lines(compose("down")) == [
         f" Service new  {each}" for each in ("Stopping", "Stopped", "Removing", "Removed")
     ]
+
+
+def test_up_asks_before_it_opens_a_domain_that_was_closed_by_hand(compose: Compose, typed: Typed) -> None:
+    deploy(compose, "image: a, x-corral: {domains: [a.example]}")
+    lines(typed("domain", "update", "a.example", "--allow", "192.0.2.1"))
+    for line, code, is_closed in (("up -d", 1, True), ("up -d -y", 0, False)):
+        assert (compose(line).code, "192.0.2.1" in typed("domain", "ls").out) == (code, is_closed)
