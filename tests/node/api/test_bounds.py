@@ -39,7 +39,9 @@ FEW = 64
 ROUNDS = 4
 SCALE = 16
 ENTRIES: Mapping[str, Any] = {
+    "allow": "2001:db8::N",
     "backup": "every",
+    "basicAuth": f"userN:$2y$05${'.' * 53}",
     "dataVolumes": "/srv/N:/data/N",
     "dataVolumesFromLaunchConfigs": "new",
     "devices": "/dev/ttyN",
@@ -112,6 +114,8 @@ class Subject(NamedTuple):
             else:
                 body[name] = dict.fromkeys(keys, 0 if inner == "json" else entry) | ({key: first[0]} if first else {})
                 body[name] |= RULE if name == "labels" and self.type != "machine" else {}  # Those are of a host.
+        if "domainOptions" in body:
+            body.setdefault("domains", list(body["domainOptions"]))
         return body
 
     async def create(self, sizes: Sizes) -> Any:
