@@ -24,7 +24,7 @@ from node.state.rules.published import wanted_ports
 from node.state.traffic import endpoints
 from node.state.traffic.balancers import certificate_ids
 from node.state.traffic.certificates import names_served_with
-from node.state.traffic.domains import HTTPS_PORT, backend_service_ids, is_built_in_balancer
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, backend_service_ids, is_built_in_balancer
 from node.state.traffic.selectors import label_keys, matches, selector_keys
 from node.state.traffic.traefik import read_labels
 from node.state.units import launches_of
@@ -352,15 +352,18 @@ class Protection(msgspec.Struct, frozen=True):
                 detail = f"{field} {value[:60]!a} gives privileges on the host that your role restricted lacks"
                 yield Objection(f"{field} {value[:200]}", f"{detail}: {ASK}", field)
         yield from self._selector_objections(state, written)
-        yield from self._port_objections(written)
+        yield from self._port_objections(state, written)
         yield from _backup_objections(written)
         yield from _certificate_objections(state, written)
 
-    def _port_objections(self, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
+    def _port_objections(self, state: State, written: Iterable[tuple[Any, Any]]) -> Iterator[Objection]:
         """Object to waiting for a port of the built-in balancer; who has one already may give it up."""
         for old, new in written:
             if isinstance(new, Service) or (isinstance(new, Container) and new.service_id is None):
-                for _, _, port in sorted(self.reasons.keys() & (_ports(new) - _ports(old) if old else _ports(new))):
+                added = _ports(new) - _ports(old) if old else _ports(new)
+                # Administrators' sessions arrive at these even while the balancer is missing.
+                of_api = (str(HTTP_PORT), str(HTTPS_PORT)) if state.environments[new.environment_id].api_domain else ()
+                for _, _, port in sorted(each for each in added if each in self.reasons or each[2] in of_api):
                     detail = f"port {port} gets the requests for all domains, so your role restricted cannot publish it"
                     yield Objection(f"port {port} of all domains", f"{detail}: use a domain, or {ASK}", "ports")
 

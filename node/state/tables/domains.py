@@ -92,7 +92,9 @@ def check_spares_wildcards(
     """
     is_for_one_stack = command.confinement is not None and command.confinement.stack_id is not None
     for old, new in (pair for pair in written if isinstance(pair[1], Service)):
-        for name in sorted(requested_domains(new) - (requested_domains(old) if old else set())):
+        # Routers with middlewares are not granted yet, so `requested_domains` lacks them.
+        asked = requested_domains(new) | {each.name for each in read_labels(new.launch, txn.feature_level).domains}
+        for name in sorted(asked - (requested_domains(old) if old else set())):
             holder = next(iter(_other_holders(txn, new, wildcard_over(name))), new)
             if holder.stack_id != new.stack_id and (is_for_one_stack or protection.why_read_only(txn.view(), holder)):
                 message = f"{name} is served by {wildcard_over(name)} of a stack that you may not change"

@@ -133,3 +133,14 @@ async def test_endpoints_are_ignored_at_level_4(site: Site, user: str) -> None:
     url, replica = await deploy(site, PORT), site.world.replica
     replica.restore(replace(replica.state, feature_level=4))
     assert (await change(site, url)).status == 200
+
+
+async def test_restricted_member_takes_no_requests_from_a_protected_wildcard_or_the_api_domain() -> None:
+    world = (await Site().build()).world
+    restricted = next(each.client for each in world.callers if each.name == "restricted")
+    wildcard = "w: {image: z, privileged: true, x-corral: {domains: ['*.example.org:80']}}"
+    await world.root.make(STACKS, {"name": "wild", "dockerCompose": wildcard})
+    world.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=True, api_domain="corral.example.com"))
+    with_middleware = LABEL.replace("labels: {", f"labels: {{{MIDDLEWARE}, ")
+    for file, why in ((LABEL, "is served by *."), (with_middleware, "is served by *."), (HTTPS, "for all domains")):
+        assert why in str((await restricted.post(STACKS, {"name": "thief", "dockerCompose": file})).body)
