@@ -8,6 +8,7 @@ validated all texts that get here.
 from collections.abc import Callable, Iterator, Sequence
 
 from node.capabilities.balancers.plan.layout import Backend, BalancerLayout
+from node.model import Domain
 from node.state.rules.domains import parse_network
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT
 from node.state.traffic.proxies import MAX_HOPS
@@ -45,6 +46,13 @@ _LOGIN = """\
 
 The cache is per visitor, or strangers could test guesses against it without using up their ration.
 """
+_STRICT_HOST = "    http-request deny deny_status 400 unless { req.fhdr(host) -m reg '^[A-Za-z0-9_.-]+(:[0-9]+)?$' }"
+"""Keeps `%61dmin.example.com` from a wildcard, whose application may read it as the guarded `admin.example.com`."""
+_STRICT_PATH = """\
+    http-request set-var(txn.decoded) path,url_dec
+    http-request deny deny_status 400 if { var(txn.decoded) -m beg // } || { var(txn.decoded) -m sub '\\' }
+    http-request deny deny_status 400 if { var(txn.decoded) -m sub ; } { path -i -m sub %2f }"""
+"""Refuses the paths about which URL parsers disagree, so that the application cannot take one for a guarded path."""
 _LOG = """\
     log stdout format raw daemon notice
     log-format '%ci %HM %[var(txn.domain)]%HPO %ST %B %Ta'
@@ -83,6 +91,8 @@ def render_visitor(layout: BalancerLayout, add_list: ListWriter) -> Iterator[str
             entry = f"req.hdr_ip(x-forwarded-for,-{hop})"
             yield f"    http-request set-var(txn.visitor) {entry},set-var(txn.hop{hop}) if {condition}"
         yield "    http-request set-src var(txn.visitor)"
+    if any(route.is_one_label for each in layout.listeners for route in each.routes):
+        yield _STRICT_HOST
     yield _HEADERS
 
 
@@ -110,11 +120,18 @@ def render_options(backend: Backend, layout: BalancerLayout, add_list: ListWrite
         yield f"    {_TOO_MANY} 60 if {{ sc0_http_req_rate gt {options.rate_limit} }}"
     if domain and options.basic_auth:
         yield _LOGIN.format(name=backend.name, realm=domain.name, visitor=_VISITOR, too_many=_TOO_MANY)
-    if domain and options.strip_prefix:
-        prefix = domain.path.rstrip("/")
-        # Whole segments only: `/apiadmin` would otherwise get around a route for `/api/admin`.
-        yield f"    http-request deny deny_status 404 unless {{ path,concat(/) -i -m beg {prefix}/ }}"
-        yield f"    http-request set-path /%[path,bytes({len(prefix) + 1})]"
-        yield f"    http-request set-header X-Forwarded-Prefix {prefix}"
+    yield from _render_path(domain, backend.guarded_paths) if domain else ()
     if site := options.redirect:
         yield f"    http-request redirect prefix {site if '://' in site else f'https://{site}'} code 308"
+
+
+def _render_path(domain: Domain, guarded_paths: Sequence[str]) -> Iterator[str]:
+    prefix = domain.path.rstrip("/")
+    if guarded_paths:
+        yield _STRICT_PATH
+    # Whole segments only: `/apiadmin` would otherwise get around the guard of `/`, or, stripped, that of `/api/admin`.
+    if domain.options.strip_prefix or domain.path.lower().startswith(tuple(guarded_paths)):
+        yield f"    http-request deny deny_status 404 unless {{ path,concat(/) -i -m beg {prefix}/ }}"
+    if domain.options.strip_prefix:
+        yield f"    http-request set-path /%[path,bytes({len(prefix) + 1})]"
+        yield f"    http-request set-header X-Forwarded-Prefix {prefix}"

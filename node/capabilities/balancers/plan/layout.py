@@ -74,6 +74,8 @@ class Backend(msgspec.Struct, frozen=True):
     """The targets outside the cluster."""
     domain: Domain | None = None
     """The domain whose options this backend enforces; None for a backend that routes without options share."""
+    guarded_paths: tuple[str, ...] = ()
+    """The other paths of its host name that have an allow list or a login, normalized by `comparable_path`."""
 
     @property
     def options(self) -> DomainOptions:
@@ -224,20 +226,24 @@ def _in_order(routes: Iterable[HostRoute]) -> tuple[HostRoute, ...]:
 def _with_options(
     routes: Iterable[HostRoute], domains: Iterable[Domain], backends: dict[str, Backend]
 ) -> Iterator[HostRoute]:
-    """Yield the routes, and add a backend of its own for each route that has options."""
+    """Yield the routes, and add a backend of its own for each route that has options, or is beside a guarded one."""
     variants: dict[tuple[str, str], dict[DomainOptions, Domain]] = {}
+    guarded: dict[str, set[str]] = {}
     for each in domains:
+        if each.options.allow or each.options.basic_auth:
+            guarded.setdefault(each.name, set()).add(comparable_path(each.path))
         variants.setdefault((each.name.lower().rstrip("."), comparable_path(each.path)), {})[each.options] = each
     for route in routes:
         domain, *others = variants[route.hostname, route.path].values()
-        if domain.options == NO_OPTIONS and not others:
+        neighbours = tuple(sorted(guarded.get(route.hostname, set()) - {route.path}))
+        if domain.options == NO_OPTIONS and not (others or neighbours):
             yield route
         elif others or find_domain_fault(domain):
             yield replace(route, backend=CLOSED)
         else:
             name = f"http_{digest_of(route)}"
             sources = () if domain.options.redirect else backends[route.backend].sources
-            backends[name] = Backend(name, True, sources, domain=domain)
+            backends[name] = Backend(name, True, sources, domain=domain, guarded_paths=neighbours)
             yield replace(route, backend=name)
 
 

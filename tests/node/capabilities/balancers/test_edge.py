@@ -209,3 +209,18 @@ async def test_failures_get_a_plain_page_that_custom_lines_can_replace(program: 
         custom = "http-error status 503 content-type text/plain string mine"
         await rig.follow(balancing(state, is_built_in=True, custom_defaults=custom))
         assert "mine<503>" in await curl(rig, CDN, ("https://a.test",))
+
+
+@pytest.mark.parametrize("more", [(), POST])
+async def test_open_route_takes_no_request_that_may_mean_a_guarded_one(more: tuple[str, ...], program: str) -> None:
+    async with rigged(program) as rig:
+        route = partial(Domain, port=rig.target_port, options=DomainOptions(plain_http=True))
+        guard = partial(route, options=DomainOptions(plain_http=True, allow=("192.0.2.1",)))
+        domains = route(name="a.test"), guard(name="a.test", path="/admin"), route(name="a.test", path="/admin/open")
+        await rig.start(serving(site(rig), 1, A, domains=(*domains, route(name="*.w.test"), guard(name="a.w.test"))))
+        paths = dict.fromkeys(("/x;\\..\\admin", "/x;%5c..%5cadmin", "/;%2fx/admin", "//x/admin"), 400)
+        paths |= {"/admin/open-keys": 404} | dict.fromkeys(("/admin/open", "/admin/open/x", "/a%2fb", "/a;b"), 200)
+        assert await statuses(rig, STRANGER, *((f"http://a.test{each}", *more) for each in paths)) == [*paths.values()]
+        hosts = {"b.w.test:80": 200, "a.w.test": 403} | dict.fromkeys(("%61.w.test", "x@a.w.test", "x, a.w.test"), 400)
+        requests = (("http://a.test", "-H", f"Host: {each}", *more) for each in hosts)
+        assert await statuses(rig, STRANGER, *requests) == [*hosts.values()]
