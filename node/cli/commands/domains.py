@@ -1,6 +1,6 @@
 """`domain`: the host names under which services are published with HTTPS."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -240,23 +240,28 @@ def update(session: ApiSession, /, domain: str, allow_all: bool, rm_user: tuple[
     session.printer.one(row, f"{place} has {_describe_options(row.get('options')) or 'no options: it is open to all'}")
 
 
+def _lifted_without(rows: Sequence[Json], places: Collection[str]) -> str:
+    """Name the restrictions that requests no longer meet once the domains at `places` are removed from `rows`."""
+    from node.state.service_kinds import NO_LAUNCH  # Imported late, since --help must not load the state.
+    from node.state.traffic.domains import lifted_restrictions, parse_domain, with_options
+
+    options = {_domain_key(row["url"]).lower(): row.get("options") for row in rows}
+    before = with_options(map(parse_domain, options), options)
+    after = tuple(each for each in before if each.name + each.path not in map(str.lower, places))
+    return ", ".join(lifted_restrictions([(NO_LAUNCH, before)], [(NO_LAUNCH, after)]))
+
+
 @command.command("rm", examples=("node domain rm shop.example.com", "node domain rm shop.example.com/api"))
 @click.argument("domains", nargs=-1, required=True, metavar="NAME[/PATH]...")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask if a restricted path falls to a shorter one.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask if restricted requests fall to an open domain.")
 @wait_options()
 @connection_options()
 @pass_session
 def rm(session: ApiSession, domains: tuple[str, ...], yes: bool) -> None:
     """Stop publishing domains; their services stay."""
     rows = _find_domains(session, domains, "removed")
-    staying = [row for row in session.list("domain") if _domain_key(row["url"]) not in rows]
-    for place, row in rows.items():
-        path = (row["path"] or "").lower()
-        shorter = any(each["name"] == row["name"] and path.startswith((each["path"] or "").lower()) for each in staying)
-        if shorter and {"allow", "basicAuth", "rateLimit"}.intersection(row.get("options") or ()):
-            session.confirm(
-                f"Requests for {place} will go to a shorter path, without its restrictions. Go on?", yes=yes
-            )
+    if lifted := _lifted_without(session.list("domain"), rows):
+        session.confirm(f"Another domain will get those requests, without the restriction {lifted}. Go on?", yes=yes)
     for place in rows:
         path = session.path("service", rows[place]["serviceId"])
         session.client.put(

@@ -10,7 +10,7 @@ import msgspec
 
 from node.model import NO_OPTIONS, Domain, DomainOptions, LaunchConfig, PortRule, Service, State
 from node.state.resources.domain_claims import is_leaving
-from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port
+from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port, wildcard_over
 from node.state.traffic.traefik import is_traefik, read_labels
 
 DomainSource = Literal["field", "label", "api"]
@@ -94,16 +94,22 @@ def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple
 def lifted_restrictions(before: Iterable[DomainRequest], after: Iterable[DomainRequest]) -> list[str]:
     """Describe the restrictions that requests no longer meet after a change of a stack, as `allow of a.example/x`.
 
-    The requests of a removed path go to a shorter one, and a new path takes requests from a shorter one.
+    The requests of a removed path go to a shorter one, and a new path takes requests from a shorter one. The same
+    goes for a name and the wildcard over it.
     """
     old, new = _options_by_route(before), _options_by_route(after)
     found = []
     for name, path in sorted(old.keys() | new.keys()):
-        prefixes = [(name, path[:length]) for length in range(len(path), -1, -1)]
-        one, other = (next((routes[each] for each in prefixes if each in routes), None) for routes in (old, new))
+        one, other = (_options_at(routes, name, path) for routes in (old, new))
         if lost := [key for key in _RESTRICTIONS if one and other and getattr(one, key) and not getattr(other, key)]:
             found.append(f"{' and '.join(lost)} of {name}{path}")
     return found
+
+
+def _options_at(routes: Mapping[tuple[str, str], DomainOptions], name: str, path: str) -> DomainOptions | None:
+    served = name if any(each == name for each, _ in routes) else wildcard_over(name)
+    prefixes = ((served, path[:length]) for length in range(len(path), -1, -1))
+    return next((routes[each] for each in prefixes if each in routes), None)
 
 
 def _options_by_route(requests: Iterable[DomainRequest]) -> dict[tuple[str, str], DomainOptions]:

@@ -155,7 +155,7 @@ def test_route_with_different_middlewares_says_that_it_is_closed(typed: Typed) -
 
 
 def test_removal_of_a_restricted_path_asks_if_it_opens_that_path(typed: Typed) -> None:
-    typed(*CREATE, "shop/web", "nginx", "--domain", "a.example")
-    typed("domain", "add", "shop/web", "a.example/admin", "b.example/admin", "--allow", "192.0.2.1")
-    lines = "b.example/admin", "a.example/admin", "a.example/admin -y"
-    assert [typed("domain", "rm", *each.split()).code for each in lines] == [0, 1, 0]
+    typed(*CREATE, "shop/web", "nginx", "--domain", "a.example", "--domain", "*.a.example")
+    typed("domain", "add", "shop/web", "a.example/admin", "b.example/admin", "x.a.example", "--allow", "192.0.2.1")
+    lines = "b.example/admin", "a.example/admin", "a.example/admin -y", "x.a.example"
+    assert [typed("domain", "rm", *each.split()).code for each in lines] == [0, 1, 0, 1]
