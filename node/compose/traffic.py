@@ -119,7 +119,7 @@ def _domain(value: Value, launch: LaunchConfig) -> Domain:
         text = value.text()
         domain = parse_domain(text.removeprefix("https://").removeprefix("http://"), launch)
         is_plain = text.startswith("http://")
-        return msgspec.structs.replace(domain, options=DomainOptions(plain_http=True)) if is_plain else domain
+        return domain.with_options(DomainOptions(plain_http=True)) if is_plain else domain
     settings = read_keys(value, "service.x-corral.domains")
     domain = parse_domain(required(value, settings, "domain").text(), launch)
     options = {key: _DOMAIN_OPTIONS[key](each) for key, each in settings.items() if key != "domain"}
@@ -128,7 +128,7 @@ def _domain(value: Value, launch: LaunchConfig) -> Domain:
             raise value.error(
                 f"{key} is empty, perhaps because of an unset variable: to let everybody in, leave it out"
             )
-    return msgspec.structs.replace(domain, options=DomainOptions(**options))
+    return domain.with_options(DomainOptions(**options))
 
 
 def read_external(settings: EntrySettings, launch: Mapping[str, Any]) -> ExternalTarget:

@@ -96,7 +96,16 @@ class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     """The target port in the service's containers."""
     path: str = ""
     """A prefix; empty: the whole site."""
-    options: Annotated[DomainOptions, Since(5)] = NO_OPTIONS
+    custom_options: Annotated[DomainOptions | None, Since(5)] = None
+    """None if no option is set.  An empty record would be encoded, and release 0.4 cannot read that."""
+
+    @property
+    def options(self) -> DomainOptions:
+        return self.custom_options or NO_OPTIONS
+
+    def with_options(self, options: DomainOptions) -> "Domain":
+        """Return this domain with `options` in place of its own."""
+        return msgspec.structs.replace(self, custom_options=None if options == NO_OPTIONS else options)
 
 
 class ExternalTarget(

@@ -99,7 +99,7 @@ _OPTIONS = {
     "/b": DomainOptions(plain_http=True, redirect="b.example", strip_prefix=True, log_requests=True),
     "/c": DomainOptions(allow=("192.0.2.0/24",), basic_auth=(f"ann:$2y$05${'.' * 53}",), rate_limit=60),
 }
-DOMAINS = tuple((Domain(name="a.example", path=path, options=each),) for path, each in _OPTIONS.items())
+DOMAINS = tuple((Domain(name="a.example", path=path).with_options(each),) for path, each in _OPTIONS.items())
 DOMAINS += ((Domain(name="*.a.example"),), (Domain(name="b.a.example"),))
 NAMES = ("web", "db", "cache", "mail")
 FOOLISH_TEXTS = ("", " ", "x" * 300, "a\nb", "-", "a.b", "web", "rancher-metadata", "x" * 70_000)
@@ -373,7 +373,7 @@ FOOLISH_FIELDS: dict[str, Sequence[Any]] = {
     "who": ("x" * 70_000, "é" * 100),
     "domains": (
         (Domain(name="*"),),
-        (Domain(name="c.example", options=DomainOptions(certificate="web")),),
+        (Domain(name="c.example", custom_options=DomainOptions(certificate="web")),),
         DOMAINS[0] * 2,
     ),
     "uuid": ("u", "u"),

@@ -74,7 +74,7 @@ def without_hashes(domain: Domain) -> Domain:
         f"{each.partition(':')[0]}:hidden-{sha256(each.encode()).hexdigest()[:12]}" if "$" in each else each
         for each in domain.options.basic_auth
     )
-    return msgspec.structs.replace(domain, options=msgspec.structs.replace(domain.options, basic_auth=users))
+    return domain.with_options(msgspec.structs.replace(domain.options, basic_auth=users))
 
 
 def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple[Domain, ...]:
@@ -85,10 +85,7 @@ def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple
     }
     if len(found) < len(options):
         raise ValueError("a domain has options under two spellings: keep one")
-    return tuple(
-        msgspec.structs.replace(each, options=msgspec.convert(found.get(route_of(each), {}), DomainOptions))
-        for each in domains
-    )
+    return tuple(each.with_options(msgspec.convert(found.get(route_of(each), {}), DomainOptions)) for each in domains)
 
 
 def lifted_restrictions(before: Iterable[DomainRequest], after: Iterable[DomainRequest]) -> list[str]:

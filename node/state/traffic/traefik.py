@@ -166,7 +166,7 @@ def _domains(matches: Matches, port: int, middlewares: Sequence[Options]) -> dic
     if middlewares and len(matches) > MAX_MIDDLEWARE_ROUTES:
         raise ValueError(f"it has middlewares and more than {MAX_MIDDLEWARE_ROUTES} domains")
     found = {
-        (host, path): Domain(name=host, port=port, path=path, options=read_middlewares(middlewares, host, path))
+        (host, path): Domain(name=host, port=port, path=path).with_options(read_middlewares(middlewares, host, path))
         for host, path in matches
     }
     if any("*" in host for host, _ in matches):

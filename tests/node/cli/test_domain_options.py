@@ -96,7 +96,7 @@ def test_certificate_stays_while_a_domain_has_it(own: int, typed: Typed, served:
 
 
 def test_restricted_member_neither_chooses_nor_changes_a_certificate(own: int, served: Served) -> None:
-    domains = (Domain(name="x.a.example", options=options_of(served)),)
+    domains = (Domain(name="x.a.example", custom_options=options_of(served)),)
     for command in (
         c.UpdateService(id=1, domains=domains, is_restricted=True),
         c.UpdateCertificate(id=own, cert="x", is_restricted=True),

@@ -29,7 +29,7 @@ CHALLENGE = "/.well-known/acme-challenge/token"
 def site(rig: Rig, path: str = "", proxies: str = PROXIES, **options: Any) -> State:
     """Return a state in which `a.test` has these options at `path`, and `b.test` leads to the same service."""
     state = with_domains(rig, "a.test", "b.test")
-    own = Domain(name="a.test", port=rig.target_port, path=path, options=DomainOptions(**options))
+    own = Domain(name="a.test", port=rig.target_port, path=path, custom_options=DomainOptions(**options))
     return replace(
         serving(state, 1, A, domains=(own, *state.services[1].domains[not path :])),
         hosts=state.hosts | {1: replace(state.hosts[1], subnet="127.1.1.0/24")},
@@ -137,11 +137,11 @@ async def test_login_is_checked_for_each_request_and_route(program: str) -> None
     async with rigged(program) as rig:
         state = site(rig, basic_auth=(ANN,))
         own, other = state.services[1].domains
-        other = replace(other, options=DomainOptions(basic_auth=(f"ann:{hash_for_haproxy('other')}",)))
+        other = replace(other, custom_options=DomainOptions(basic_auth=(f"ann:{hash_for_haproxy('other')}",)))
         await rig.start(serving(state, 1, A, domains=(own, other)))
         tries = [("https://a.test", *each) for each in (LOGIN, (*LOGIN, *POST), (), POST, *[("-u", "ann:x")] * 2)]
         assert await statuses(rig, STRANGER, *tries, ("https://b.test", *LOGIN)) == [200, 200, *[401] * 5]
-        await rig.follow(serving(state, 1, A, domains=(replace(own, options=other.options),)))
+        await rig.follow(serving(state, 1, A, domains=(replace(own, custom_options=other.options),)))
         assert await statuses(rig, STRANGER, tries[0]) == [401]
 
 
@@ -214,8 +214,8 @@ async def test_failures_get_a_plain_page_that_custom_lines_can_replace(program: 
 @pytest.mark.parametrize("more", [(), POST])
 async def test_open_route_takes_no_request_that_may_mean_a_guarded_one(more: tuple[str, ...], program: str) -> None:
     async with rigged(program) as rig:
-        route = partial(Domain, port=rig.target_port, options=DomainOptions(plain_http=True))
-        guard = partial(route, options=DomainOptions(plain_http=True, allow=("192.0.2.1",)))
+        route = partial(Domain, port=rig.target_port, custom_options=DomainOptions(plain_http=True))
+        guard = partial(route, custom_options=DomainOptions(plain_http=True, allow=("192.0.2.1",)))
         domains = route(name="a.test"), guard(name="a.test", path="/admin"), route(name="a.test", path="/admin/open")
         await rig.start(serving(site(rig), 1, A, domains=(*domains, route(name="*.w.test"), guard(name="a.w.test"))))
         paths = dict.fromkeys(("/x;\\..\\admin", "/x;%5c..%5cadmin", "/;%2fx/admin", "//x/admin"), 400)

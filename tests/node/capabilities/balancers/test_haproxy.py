@@ -278,7 +278,7 @@ async def test_built_in_balancer_redirects_and_answers_challenges_before_it_has_
 
 async def test_plain_http_is_served_only_for_the_route_that_asks_for_it() -> None:
     async with rigged() as rig:
-        plain = Domain(name="a.test", port=rig.target_port, options=DomainOptions(plain_http=True))
+        plain = Domain(name="a.test", port=rig.target_port, custom_options=DomainOptions(plain_http=True))
         domains = (plain, Domain(name="a.test", path="/admin"), Domain(name="b.test"))
         await rig.start(balancing(serving(EMPTY, 1, A, domains=domains), is_built_in=True))
         assert [await rig.who(), await rig.who("/Admin"), await rig.who(host="b.test")] == [A, "308", "308"]

@@ -104,8 +104,8 @@ def _with_options(**fields: Any) -> State:
     closed = DomainOptions(allow=("10.0.0.0/8",), basic_auth=users, rate_limit=60, strip_prefix=True, log_requests=True)
     domains = (
         Domain(name="a.example"),
-        Domain(name="a.example", path="/admin", options=replace(closed, **fields)),
-        Domain(name="www.a.example", options=DomainOptions(plain_http=True, redirect="a.example")),
+        Domain(name="a.example", path="/admin", custom_options=replace(closed, **fields)),
+        Domain(name="www.a.example", custom_options=DomainOptions(plain_http=True, redirect="a.example")),
     )
     settings = {"trusted.proxies": "192.0.2.0/24 proxy-protocol:2001:db8::1"}
     return replace(serving(_built_in(), 1, "10.42.1.2", domains=domains), settings=settings)

@@ -252,7 +252,7 @@ def test_restricted_members_do_not_wait_for_the_ports_of_the_built_in_balancer()
 
 def with_users(count: int) -> tuple[Domain, ...]:
     options = DomainOptions(basic_auth=tuple(f"u{n}:$2y$05${'.' * 53}" for n in range(16)))
-    return tuple(Domain(name=f"n{n}.of{count}.example", options=options) for n in range(count))
+    return tuple(Domain(name=f"n{n}.of{count}.example", custom_options=options) for n in range(count))
 
 
 def test_users_of_an_environment_are_bounded() -> None:
