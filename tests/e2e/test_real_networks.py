@@ -109,6 +109,13 @@ def test_ipv6_visitor_keeps_its_address_through_reloads_restarts_and_without_the
     hosts.start("h1")
     assert "IPv6" not in str(hosts.rows("h1", "containers"))
 
+    balancer = "corral-domains/balancer"
+    hosts.node("h1", "lb", "update", balancer, "--haproxy-defaults", "errorfile 503 /missing", check=False)
+    hosts.node("h1", "domain", "update", "a.internal", "--allow", "192.0.2.1")
+    eventually(lambda: "403" in visit("a.internal"), "a refused custom line does not hold up a restriction")
+    eventually(lambda: "not served as they are" in hosts.node("h1", "problems", check=False), "it is a problem")
+    eventually(lambda: "HAProxy refuses" in hosts.node("h1", "domain", "ls"), "the domain says why")
+
 
 HOME = {"h2": "192.168.77.2", "h3": "192.168.77.3"}
 CONFIGURE_VPN = """

@@ -15,6 +15,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.derived.conditions import container_condition, describe_failure, service_condition
 from node.api.derived.index import Index
+from node.capabilities.balancers.plan.status import LASTING_PROBLEM
 from node.model import Certificate, Domain, DomainCertificate, Service
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import route_of, single_port, why_unreachable
@@ -106,7 +107,7 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
         return "activating", f"the balancer {_BALANCER} is not there yet"
     if not STATE_TRAITS[balancer.state].runs:
         return "inactive", f"the balancer is stopped: `node service start {_BALANCER}`"
-    trouble = _failed_start(call, balancer) or describe_failure(call, balancer) or balancer.message
+    trouble = _container_trouble(call, balancer) or describe_failure(call, balancer) or balancer.message
     if not _serves(call, balancer):
         return _not_ready(
             call, balancer
@@ -126,10 +127,12 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
     return "active", f"{service.name} exposes port {port}: does it listen on {row.domain.port}?" if is_other else None
 
 
-def _failed_start(call: Call, balancer: Service) -> str | None:
-    """Return a failed balancer container's error with its host: usually a program there holds port 80 or 443."""
+def _container_trouble(call: Call, balancer: Service) -> str | None:
+    """Return a balancer container's error with its host, such as a port in use or a refused configuration."""
     for row in call.index.containers_of_service.get(balancer.id, ()):
-        if row.host_id is not None and row.seen.message and container_condition(call, row) == "failed":
+        condition = container_condition(call, row) if row.seen.message else None
+        is_misconfigured = condition == "ok" and (row.seen.message or "").startswith(LASTING_PROBLEM)
+        if row.host_id is not None and (condition == "failed" or is_misconfigured):
             return f"on {call.state.hosts[row.host_id].name}: {row.seen.message}"
     return None
 

@@ -202,15 +202,12 @@ class Haproxy:
         return True
 
     async def _change(self, wanted: BalancerLayout, finder: TargetFinder) -> None:
-        """Have HAProxy check a layout and load it; if it refuses, go back to the one before."""
-        before = self.files.layout or wanted
-        await self.offload(self.files.write_candidate, wanted, finder)
-        output: str | None = "its check does not end"
-        with trio.move_on_after(CHECK_TIMEOUT):
-            output = await self.check()
-        if output is None:
-            await self.offload(self.files.write, wanted, finder)
-            output = await self._reload()
+        """Load a layout; if HAProxy refuses it, go back to the one before."""
+        before, output = self.files.layout or wanted, await self._load(wanted, finder)
+        # A mistake in the custom lines must not keep a domain's new restriction from taking effect.
+        rest = replace(wanted, custom_global=before.custom_global, custom_defaults=before.custom_defaults)
+        if output is not None and wanted.is_built_in and rest not in (wanted, before):
+            before = rest if await self._load(rest, finder) is None else before
         self.problem, self._sync_at = None, -inf
         if output is not None:
             serves = "without custom lines" if before == _without_custom_lines(wanted) else "the old one"
@@ -219,6 +216,17 @@ class Haproxy:
             log.warning("%s", self.problem)
             await self.offload(self.files.write, before, finder)
         await self.offload(self.files.accept)
+
+    async def _load(self, layout: BalancerLayout, finder: TargetFinder) -> str | None:
+        """Have HAProxy check a layout and reload; return its error output, or None once it runs with that layout."""
+        await self.offload(self.files.write_candidate, layout, finder)
+        output: str | None = "its check does not end"
+        with trio.move_on_after(CHECK_TIMEOUT):
+            output = await self.check()
+        if output is not None:
+            return output
+        await self.offload(self.files.write, layout, finder)
+        return await self._reload()
 
     async def _reload(self) -> str | None:
         """Reload HAProxy; return None once a worker runs the new file, else the error output."""

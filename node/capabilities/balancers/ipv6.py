@@ -99,8 +99,8 @@ class Ipv6Handover:
                 listener.listen(socket.SOMAXCONN)
                 descriptors.append(listener.fileno())
             except OSError as error:
-                self._failure = f"cannot listen on [::]:{port} ({error.strerror}): free it, and restart the container"
-                log.warning("the built-in balancer %s", self._failure)
+                self._failure = f"HAProxy cannot get [::]:{port} ({error.strerror}): free it, and restart the container"
+                log.warning("%s", self._failure)
         return descriptors
 
 

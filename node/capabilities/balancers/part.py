@@ -11,7 +11,13 @@ from typing import TYPE_CHECKING
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.balancers.plan.status import BackendCounts, BalancerStatus, TargetStatus, combine_statuses
+from node.capabilities.balancers.plan.status import (
+    LASTING_PROBLEM,
+    BackendCounts,
+    BalancerStatus,
+    TargetStatus,
+    combine_statuses,
+)
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
@@ -83,7 +89,15 @@ class Balancers:
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
-        return Part("load balancers", self.run, wakes_on=("containers", "services"), wake=self.wakeup.set)
+        return Part(
+            "load balancers", self.run, wakes_on=("containers", "services"), wake=self.wakeup.set, alarms=self._alarms
+        )
+
+    def _alarms(self) -> list[str]:
+        troubled = (own for own in self._own.values() if (own.problem or "").startswith(LASTING_PROBLEM))
+        layouts = (own.haproxy.files.layout for own in troubled if own.row.seen.status == "running")
+        is_affected = any(each and each.is_built_in for each in layouts)
+        return ["domains are not served as they are configured: see `node domain ls`"] if is_affected else []
 
     def problems(self) -> Mapping[str, str]:
         """Return what is wrong with balancers, by the uuid of their container."""
@@ -203,7 +217,7 @@ class Balancers:
                 path = own.haproxy.files.folder.config / BALANCER_HANDOVER.name
                 own.handover = Ipv6Handover(path, ports if has_ipv6() else ())
             except OSError as error:
-                own.ipv6_problem = f"it cannot get this host's IPv6 ports: {error.strerror}"
+                own.ipv6_problem = f"HAProxy cannot get this host's IPv6 ports: {error.strerror}"
 
     async def _follow(self, own: _OwnBalancer, scope: trio.CancelScope) -> None:
         with scope:

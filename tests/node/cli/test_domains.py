@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from node.capabilities.balancers.ipv6 import LOST_MESSAGE
 from node.cli.commands.domains import with_target_health
 from node.commands import Observation, ReportContainers
 from node.model import ContainerStatus, SealedSecret
@@ -159,3 +160,13 @@ def test_removal_of_a_restricted_path_asks_if_it_opens_that_path(typed: Typed) -
     typed("domain", "add", "shop/web", "a.example/admin", "b.example/admin", "x.a.example", "--allow", "192.0.2.1")
     lines = "b.example/admin", "a.example/admin", "a.example/admin -y", "x.a.example"
     assert [typed("domain", "rm", *each.split()).code for each in lines] == [0, 1, 0, 1]
+
+
+def test_domain_is_degraded_while_a_running_balancer_has_a_problem(typed: Typed, served: Served) -> None:
+    typed(*CREATE, "shop/web", "nginx", "--domain", "a.example")
+    state = served.replica.state
+    row = next(each for each in state.containers.values() if each.launch.is_balancer)
+    report = Observation(container_id=row.id, seen=replace(row.seen, message=LOST_MESSAGE))
+    served.do(served.replica.apply, ReportContainers(node=state.hosts[row.host_id or 0].node, observations=(report,)))
+    shown = only_domain(typed)
+    assert (shown["state"], LOST_MESSAGE in shown["transitioningMessage"]) == ("degraded", True)

@@ -14,6 +14,9 @@ TargetState = Literal["down", "draining", "up"]
 longer configured, and HAProxy keeps it only until its open connections have ended.
 """
 
+LASTING_PROBLEM = "HAProxy "
+"""The start of a balancer container's message if it runs, but does not serve what it should until somebody acts."""
+
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
     """Traffic counters since HAProxy's last reload."""
