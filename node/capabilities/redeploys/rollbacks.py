@@ -204,7 +204,7 @@ def _lifted_by(view: StackView, restored: Sequence[ReleasedService]) -> list[str
         row = view.services[each.id]
         del after[each.id]  # It must come last, to take its domains back from other services.
         after[each.id] = (version_numbered(row, each.version) or row).launch, each.settings.domains or ()
-    return lifted_restrictions(before.values(), after.values())
+    return lifted_restrictions(before.values(), after.values(), or_widened=True)
 
 
 def _describe_removal(view: StackView, name: str) -> str:

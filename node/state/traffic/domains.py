@@ -88,17 +88,21 @@ def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple
     return tuple(each.with_options(msgspec.convert(found.get(route_of(each), {}), DomainOptions)) for each in domains)
 
 
-def lifted_restrictions(before: Iterable[DomainRequest], after: Iterable[DomainRequest]) -> list[str]:
+def lifted_restrictions(
+    before: Iterable[DomainRequest], after: Iterable[DomainRequest], *, or_widened: bool = False
+) -> list[str]:
     """Describe the restrictions that requests no longer meet after a change of a stack, as `allow of a.example/x`.
 
     The requests of a removed path go to a shorter one, and a new path takes requests from a shorter one. The same
-    goes for a name and the wildcard over it.
+    goes for a name and the wildcard over it. With `or_widened`, a list that gains an entry counts too.
     """
     old, new = _options_by_route(before), _options_by_route(after)
     found = []
     for name, path in sorted(old.keys() | new.keys()):
         one, other = (_options_at(routes, name, path) for routes in (old, new))
-        if lost := [key for key in _RESTRICTIONS if one and other and getattr(one, key) and not getattr(other, key)]:
+        pairs = {key: (getattr(one, key), getattr(other, key)) for key in _RESTRICTIONS if one and other}
+        widened = [key for key, (was, now) in pairs.items() if or_widened and key != "rate_limit" and {*now} - {*was}]
+        if lost := [key for key, (was, now) in pairs.items() if was and (not now or key in widened)]:
             found.append(f"{' and '.join(lost)} of {name}{path}")
     return found
 

@@ -158,3 +158,10 @@ def test_up_asks_before_it_opens_a_domain_that_was_closed_by_hand(compose: Compo
     lines(typed("domain", "update", "a.example", "--allow", "192.0.2.1"))
     for line, code, is_closed in (("up -d", 1, True), ("up -d -y", 0, False)):
         assert (compose(line).code, "192.0.2.1" in typed("domain", "ls").out) == (code, is_closed)
+
+
+def test_rollback_asks_before_it_lets_a_revoked_address_in_again(compose: Compose, typed: Typed) -> None:
+    for address in ("192.0.2.1", "192.0.2.2"):
+        deploy(compose, f"image: a, x-corral: {{domains: [{{domain: a.example, allow: [{address}]}}]}}")
+    refused = typed("stack", "rollback", "shop")
+    assert (refused.code, "allow of a.example" in refused.err) == (1, True)
