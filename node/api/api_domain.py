@@ -24,7 +24,7 @@ from protocol.ids import NodeId
 
 HEADER_TIMEOUT, MAX_HEADER_BYTES = 5.0, 107
 _PROXY_HEADER = re.compile(rb"PROXY TCP[46] (?:::ffff:(?=[0-9]++\.))?([0-9a-f.:]++) [0-9a-f.: ]++\r\n")
-_HTTPS_ONLY = http_error(403, "this domain takes no plain HTTP: use https://")
+_HTTPS_ONLY = http_error(403, "this domain takes no plain HTTP: use https://, and list a CDN in `trusted.proxies`")
 
 
 class ApiDomainServer:

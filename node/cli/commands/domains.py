@@ -153,6 +153,9 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
             "next: point DNS at hosts of this environment, and open their ports 80 and 443; "
             "`node domain ls` shows when the certificate is there"
         )
+    if any(each.startswith("*") for each in new):
+        session.note("a wildcard gets a public certificate only with a DNS provider: see `node dns-provider`")
+    if any(not each.startswith("*") for each in new):
         session.note("for containers the name may now lead only to ports 80 and 443: see docs/traffic.md")
 
 
@@ -238,6 +241,13 @@ def update(session: ApiSession, /, domain: str, allow_all: bool, rm_user: tuple[
     session.client.put(path, _options_body(service, [place], changes))
     row = session.client.get(session.path("domain", row["id"]))
     session.printer.one(row, f"{place} has {_describe_options(row.get('options')) or 'no options: it is open to all'}")
+    paths = [each for each in session.list("domain") if each["name"] == row["name"]] if _is_guarded(row) else []
+    if still_open := [each["url"] for each in paths if each["path"] and not _is_guarded(each)]:
+        session.note(f"warning: these paths have options of their own, and stay open: {', '.join(still_open)}")
+
+
+def _is_guarded(row: Json) -> bool:
+    return not {"allow", "basicAuth"}.isdisjoint(row.get("options") or ())
 
 
 def _lifted_without(rows: Sequence[Json], places: Collection[str]) -> str:

@@ -170,3 +170,8 @@ def test_domain_is_degraded_while_a_running_balancer_has_a_problem(typed: Typed,
     served.do(served.replica.apply, ReportContainers(node=state.hosts[row.host_id or 0].node, observations=(report,)))
     shown = only_domain(typed)
     assert (shown["state"], LOST_MESSAGE in shown["transitioningMessage"]) == ("degraded", True)
+
+
+def test_restricting_a_domain_names_its_paths_that_stay_open(typed: Typed) -> None:
+    typed(*CREATE, "shop/web", "nginx", "--domain", "a.example", "--domain", "a.example/up")
+    assert "stay open: https://a.example/up\n" in typed("domain", "update", "a.example", "--allow", "192.0.2.1").err
