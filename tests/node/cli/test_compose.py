@@ -146,6 +146,7 @@ NEEDS_MORE = (
     "spec-one-host",
     "v1-balancer",
     "v2-port-rules",
+    "spec-domains",
 )
 """Cases that need something in the cluster."""
 

@@ -93,7 +93,7 @@ def deploy(request: pytest.FixtureRequest, compose: Compose, served: Served) -> 
     """Writes files and deploys them as the stack shop; the environment has two certificates."""
     served.do(give_key, served.replica)
     for name in ("shop", "blog"):
-        pair = certificate(name)
+        pair = certificate(name, names=("www.example.com",))
         post(served, "certificates", {"name": name, "cert": pair.cert, "key": pair.key})
 
     def run(text: str) -> None:
@@ -246,7 +246,7 @@ def test_up_and_rollback_say_that_they_remove_a_restriction(compose: Compose, ty
     write("services: {web: {image: a, x-corral: {domains: [a.example]}}}")
     lines(compose("up -d"))
     lines(typed("domain", "add", "shop/web", "a.example/admin", "--allow", "::1"))
-    assert "remove the restriction allow of a.example/admin" in compose("up -d").err
+    assert "remove the restriction allow of a.example/admin" in compose("up -d --yes").err
     write(CLOSED)
     assert "restriction" not in compose("up -d").err
     assert (
