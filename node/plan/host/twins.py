@@ -15,7 +15,7 @@ from typing import NamedTuple
 from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
 from node.ports import EngineContainer
-from node.state.jobs import ONE_OFF_LABEL, has_ended
+from node.state.jobs import ONE_OFF_LABEL, has_ended, runs_once
 from node.state.resources.volumes import (
     is_folder,
     is_on_network,
@@ -40,6 +40,11 @@ _DATABASES = {
 }
 """The names of the images and programs of common databases, whose role no tag, variable or option changes."""
 _SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
+_NO_SERVER = re.compile(
+    r"psql|pgbench|pg_(?!ctl)\w+|mysql(dump|admin|check)?|mariadb(-(dump|admin|check|backup))?|mongo(sh|dump|restore)?"
+    r"|(redis|valkey|keydb)-(cli|sentinel)|sleep|tail|echo|true|done|fi|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
+)
+"""The clients and utilities in a database's image that are known not to start its server."""
 _DEFAULT_FOLDERS = {
     "postgres": "/var/lib/postgresql/data",
     "mysql": "/var/lib/mysql",
@@ -50,7 +55,7 @@ _OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/d
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
 _SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
-_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec) ")
+_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec|while|until|do|if|then|else) ")
 _CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
 _NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
 """Mount points that are never a server's data directory."""
@@ -125,10 +130,12 @@ class Twins:
 
     def _common_database(self, row: Container, other: Container) -> str | None:
         """Return the volume or folder in which two database servers have the same data directory, or None."""
-        if (kind := self._database_of(row)) is None:
+        server, peer = (row, other) if self._database_of(row) else (other, row)
+        if (kind := self._database_of(server)) is None:
             return None
-        is_same_program = split_image(row.launch.image)[0] == split_image(other.launch.image)[0]
-        if kind != self._database_of(other) and not (is_same_program and self._has_same_command(row, other)):
+        is_same_image = split_image(row.launch.image)[0] == split_image(other.launch.image)[0]
+        may_be_server = is_same_image and (self._has_same_command(row, other) or _runs_unknown_program(peer.launch))
+        if kind != self._database_of(peer) and not may_be_server:
             return None
         theirs = self._data_directory(other, kind)
         return next((name for location, name in self._data_directory(row, kind).items() if location in theirs), None)
@@ -147,15 +154,15 @@ class Twins:
         return {self._location(row, name + rest) if is_folder(name) else (self._location(row, name), rest): name}
 
     def _database_of(self, row: Container) -> str | None:
-        """Return the kind of database server that a container runs; None for its clients and for other programs."""
+        """Return the kind of database server that a container may run; None for its clients and for other images."""
         given = (*(row.launch.entry_point or ()), *(row.launch.command or ()))
         if any("--sentinel" in each for each in given):
             return None
         there = self._known.get(row.uuid)
         command = there.command if there and there.command else " ".join(given)
         if not (program := next((each for each in _programs(command) if each in _SERVERS), "")):
-            is_default = not given or given[0].startswith("-")
-            program = split_image(row.launch.image)[0].rpartition("/")[2] if is_default else ""
+            may_serve = not given or given[0].startswith("-") or _runs_unknown_program(row.launch)
+            program = split_image(row.launch.image)[0].rpartition("/")[2] if may_serve else ""
         return next((kind for kind, names in _DATABASES.items() if names.fullmatch(program)), None)
 
     def _may_start_unseen(self, other: Container) -> bool:
@@ -202,6 +209,15 @@ def _programs(command: str) -> Iterator[str]:
     for line in re.split(r"[;&\n]", script):
         words = (word for word in _PREFIX.sub("", line).split() if "entry" not in word and "=" not in word)
         yield next(words, "").rpartition("/")[2]
+
+
+def _runs_unknown_program(launch: LaunchConfig) -> bool:
+    """Whether a long-running container has a command, such as a script, that may start the server of its image."""
+    command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+    if not command or "--sentinel" in command or runs_once(launch) or ONE_OFF_LABEL in launch.labels:
+        return False
+    programs = list(filter(None, _programs(command)))
+    return not programs or not all(map(_NO_SERVER.fullmatch, programs))
 
 
 def _likely_data_mount(targets: Collection[str], command: str) -> str:

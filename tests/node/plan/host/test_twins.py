@@ -13,7 +13,7 @@ from node.plan.host.agent_steps import AgentMemory, Attempt, Create, Start
 from node.plan.leader.placement.staying import _why_writer_stays
 from node.ports import EngineContainer
 from node.state import apply
-from node.state.jobs import ONE_OFF_LABEL
+from node.state.jobs import ONE_OFF_LABEL, START_ONCE
 from node.state.resources.volumes import SHARED_SETTING
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import FRESH, NOW, exited, make, planned
@@ -151,7 +151,12 @@ def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None
         ({"data_volumes": ("db:/data", "other-logs:/logs")}, "", True),
         ({"image_uuid": "docker:our-own"}, "docker-entrypoint.sh postgres", True),
         ({"command": ("psql", "postgres")}, "docker-entrypoint.sh psql postgres", False),
-        ({"entry_point": ("/backup.sh",)}, "/backup.sh", False),
+        ({"entry_point": ("/start.sh",)}, "/start.sh", True),
+        ({"entry_point": ("/my-entrypoint.sh",)}, "", True),
+        ({"command": ("sh", "-c", "pg_isready; pg_ctl start; sleep infinity")}, "", True),
+        ({"entry_point": ("/backup.sh",), "data_volumes": ("db:/data:ro",)}, "/backup.sh", False),
+        ({"entry_point": ("/backup.sh",), "labels": {START_ONCE: "true"}}, "/backup.sh", False),
+        ({"command": ("sh", "-c", "while true; do pg_dump shop; sleep 60; done")}, "", False),
         ({"data_volumes": ("db:/pg",), "environment": {"PGDATA": "/pg/"}}, "", True),
         ({"environment": {"PGDATA": "/data/second"}}, "", False),
         ({"data_volumes": ("db:/pg",), "command": ("postgres", "-D", "/pg")}, "", True),
@@ -236,3 +241,10 @@ def test_twins_on_two_hosts_agree_before_the_upgrade_of_the_cluster_is_finished(
     report = replace(report, seen=replace(report.seen, awaits_twin=False))
     assert not started(state, first)
     assert started(done(state, c.ReportContainers(node=state.hosts[2].node, observations=(report,))), first) == [1]
+
+
+def test_script_in_an_own_database_image_is_a_twin_in_both_directions() -> None:
+    state = pair({"command": ("postgres",)}, {"command": ("/start.sh",)})
+    server, script = created(state)
+    assert not started(state, make(state.containers[1]), script)
+    assert not started(state, server, make(state.containers[2]))
