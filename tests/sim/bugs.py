@@ -1652,6 +1652,27 @@ BUGS: tuple[Bug, ...] = (
         " and False:",
         SERVICES,
     ),
+    Bug(
+        "twin starts without the other host's confirmation",
+        "node.plan.host.twins",
+        "if is_remote and self._may_start_unseen(other):",
+        "if False:",
+        ("twins",),
+    ),
+    Bug(
+        "twin starts while the state says that it waits",
+        "node.plan.host.twins",
+        " or (is_remote and _has_yielded(row)):",
+        ":",
+        ("twins",),
+    ),
+    Bug(
+        "twin that was told to stop is taken for stopped at once",
+        "node.plan.host.twins",
+        " or last_heard < (other.since or 0) + REPORT_DELAY_MS",
+        "",
+        ("twins",),
+    ),
 )
 
 

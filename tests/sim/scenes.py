@@ -10,7 +10,7 @@ from tests.sim.faults import Scenario
 SCENES = (
     *("cluster", "group", "tree", "gossip", "disk", "state", "services"),
     *("entry", "limits", "subsystems", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
-    "claims",
+    *("claims", "twins"),
 )
 
 
@@ -48,6 +48,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "recovery": _play_recovery,
         "moves": _play_moves,
         "claims": _play_moves,
+        "twins": _play_twins,
         "self-upgrade": _play_self_upgrade,
     }
     with quiet("corral", "trio"):
@@ -164,6 +165,14 @@ def _play_moves(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.moves_scene import MovesStory
 
     story = (ClaimsStory if scenario.scene == "claims" else MovesStory)(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_twins(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.twins_scene import TwinsStory
+
+    story = TwinsStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

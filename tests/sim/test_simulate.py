@@ -187,6 +187,11 @@ def test_volume_has_one_home_and_one_server_whatever_operations_coincide(seed: i
     assert played(short(seed, scene="claims")).failure is None
 
 
+@pytest.mark.parametrize("seed", range(30))
+def test_twins_on_two_hosts_never_overlap_however_late_a_start_is_reported(seed: int) -> None:
+    assert played(short(seed, scene="twins")).failure is None
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_copied_host_is_one_host(seed: int) -> None:
     assert played(short(seed, scene="copies")).failure is None

@@ -12,7 +12,6 @@ from node.plan.host.agent import HostPlan, plan_host
 from node.plan.host.agent_steps import AgentMemory, Attempt, Create, Start
 from node.plan.leader.placement.staying import _why_writer_stays
 from node.ports import EngineContainer
-from node.state import apply
 from node.state.jobs import ONE_OFF_LABEL, START_ONCE
 from node.state.resources.volumes import SHARED_SETTING
 from tests.fakes.states import done, grown, launch, with_service, with_stack
@@ -179,32 +178,6 @@ def test_database_server_is_a_twin_in_any_configuration(second: dict[str, Any], 
     server = make(state.containers[1])
     assert not is_twin or not started(state, server)
     assert started(state, server, created(state, command=command)[1]) == ([] if is_twin else [2])
-
-
-@pytest.mark.parametrize("seed", range(30))
-def test_twins_on_two_hosts_never_overlap_however_late_a_start_is_reported(seed: int) -> None:
-    rng, state = Random(seed), pair(NFS, NFS | {"requested_host_id": 2})
-    docker, now, starts = dict(enumerate(created(state), 1)), NOW, 0
-
-    def commit(command: c.AnyCommand) -> State:
-        return apply(state, command, at=now).state
-
-    for step in range(400):
-        now += 500
-        host = step // 10 % 2 + 1 if step % 10 == 0 else rng.choice((1, 2))
-        if step % 10 and rng.random() < 0.15:
-            state = commit(c.SetContainerDesired(id=host, desired=rng.choice(("running", "stopped")), why=""))
-            continue
-        result = plan_host(state, host, (docker[host],), FRESH, now, state_is_current=True)
-        if step % 10 == 0:
-            state = commit(c.ReportContainers(node=state.hosts[host].node, observations=result.observations))
-        for action in result.actions:
-            if isinstance(action, Start):
-                docker[host], starts = make(state.containers[host], started=now), starts + 1
-            elif rng.random() < 0.3:
-                docker[host] = replace(docker[host], status="exited", exit_code=0, finished=now)
-        assert [each.status for each in docker.values()] != ["running", "running"], step
-    assert starts
 
 
 POSTGRES = {"image_uuid": "docker:postgres"}
