@@ -71,5 +71,7 @@ def test_containers_reach_domains_but_take_no_name_from_other_stacks(cluster: Cl
         deploy(cluster, f"{stack}/box", "corral-test/glibc")
         cluster.node("h1", "stack", "update", stack, "--isolated")
     eventually(lambda: reaches("site", "api.example.org"), "a stack reaches its own domain")
+    assert not reaches("other", "wiki.internal")
+    cluster.node("h1", "setting", "set", "domain.suffix", "internal")
     eventually(lambda: reaches("other", "wiki.internal"), "another stack reaches a private name")
     assert not reaches("other", "api.example.org")

@@ -259,7 +259,7 @@ class NameRenderer:
         names.set(METADATA_NAME, (NAMESERVER_ADDRESS,))
 
     def _render_domains(self, names: Mutation[Record], state: State) -> Iterator[None]:
-        tables = ("services", "stacks", "hosts", "domain_certificates")
+        tables = ("services", "stacks", "hosts", "domain_certificates", "settings")
         if self._state is not None and all(getattr(state, each) is getattr(self._state, each) for each in tables):
             return
         old, self._domain_keys = self._domain_keys, domain_keys(state, self.environment_id)

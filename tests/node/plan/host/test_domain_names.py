@@ -23,6 +23,7 @@ def published(name: str, **certificate: Any) -> State:
     row = DomainCertificate(id=1, uuid="c", created=0, environment_id=5, name=name, chain="", begins=0, ends=1)
     return replace(
         state,
+        settings={"domain.suffix": "internal"},
         hosts={1: replace(state.hosts[1], address="10.0.0.1")},
         stacks=state.stacks | {2: replace(state.stacks[1], id=2, name=BUILT_IN_STACK)},
         services=state.services | {BALANCER: replace(state.services[BALANCER], name=BUILT_IN_SERVICE, stack_id=2)},
@@ -42,6 +43,7 @@ def answered(state: State, name: str, kind: str = "A") -> list[str]:
     ("name", "certificate", "stacks"),
     [
         ("wiki.internal", {}, ALL),
+        ("db.corp", {}, OWN),
         ("a.10-0-0-1.sslip.io", {}, ALL),
         ("shop.example.com", ISSUED, ALL),
         ("api.github.com", {}, OWN),
@@ -51,7 +53,7 @@ def answered(state: State, name: str, kind: str = "A") -> list[str]:
         ("*.amazonaws.com", {}, []),
     ],
 )
-def test_other_stacks_get_only_private_and_proven_names(name: str, certificate: Any, stacks: list[str]) -> None:
+def test_other_stacks_get_only_delegated_and_proven_names(name: str, certificate: Any, stacks: list[str]) -> None:
     assert answered(published(name, **certificate), name.replace("*", "s3")) == stacks
 
 
@@ -68,3 +70,10 @@ def test_answer_goes_with_the_domain() -> None:
     for each in (state, without := done(state, c.UpdateService(id=1, domains=()))):
         list(renderer.follow(each, frozenset()))
     assert renderer.table == render_names(without, 5, frozenset(), 1)
+
+
+def test_private_name_is_shared_only_while_the_setting_delegates_it() -> None:
+    state, renderer = published("wiki.internal"), NameRenderer(5, 1)
+    for each in (state, without := replace(state, settings={})):
+        list(renderer.follow(each, frozenset()))
+    assert (answered(without, "wiki.internal"), renderer.table) == (OWN, render_names(without, 5, frozenset(), 1))
