@@ -303,10 +303,9 @@ def _replace(place: Path, expected: FileVersion, staged: Path) -> bool:
 
 def _overwrite(place: Path, expected: FileVersion, staged: Path) -> bool:
     """Give a file the staged content. Return False, and leave it, if it is open or no longer as `expected`."""
-    # A reader prevents the lease too.  But an interpreter keeps its script open while it runs, and that is no data.
-    is_script = read_head(place.parent, place.name).startswith("#!") and not _has_writer(place.parent, place.name)
+    # A reader prevents the lease too: a shell reads its script piecemeal, and would run a mix of both versions.
     with staged.open("rb") as source, open_regular(place.parent, place.name, "r+b") as file:
-        if not (take_lease(file) or is_script) or _digest(file, expected.size_bytes) != expected.fingerprint:
+        if not take_lease(file) or _digest(file, expected.size_bytes) != expected.fingerprint:
             return False
         file.seek(0)
         shutil.copyfileobj(source, file)

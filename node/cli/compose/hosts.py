@@ -215,6 +215,8 @@ def _warnings(each: RelativeMount, around: MountContext, *, is_in_place: bool) -
             yield f"{each.shown} stays what its host has, and nothing travels: {bring}"
     elif not each.source and each.kind == "missing":
         yield f"{each.shown} is missing here, so it is an empty folder"
+    elif each.source and each.kind == "file" and (each.value or b"").startswith(b"#!"):
+        yield f"{each.shown} is a writable script, which cannot be updated while another container runs it: add `:ro`"
     for left in _hidden_folders(each, around)[:3]:
         yield f"{each.shown} starts without the data that a host has in {left}: to use that, mount it by this path"
 

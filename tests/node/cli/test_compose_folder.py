@@ -74,6 +74,7 @@ def hosts(served: Served) -> set[str]:
     ("mount", "files", "expected", "said"),
     [
         ("./a:/etc/nginx/nginx.conf", {"a": "1"}, "volume project-file", "run on any host and upgrade without a gap"),
+        ("./a:/run.sh", {"a": "#!/bin/sh"}, "volume project-file", "./a is a writable script"),
         ("./a:/state", {"a": ""}, "volume project-file", "./a is the volume shop_a."),
         ("./a:/etc/dovecot", {"a/b": "1"}, "volume project-folder", "./a is the volume"),
         ("./a:/var/lib/postgresql/data", {}, "volume project-folder", "./a is the volume"),

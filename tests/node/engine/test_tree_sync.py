@@ -89,12 +89,12 @@ def test_nothing_is_mixed_into_data(volume: Path, first: Files, second: Files, c
     assert (deploy(volume, second), files_of(volume)) == (conflict, first | {"db": "x"})
 
 
-@pytest.mark.parametrize(("first", "conflict", "content"), [("1", "a", "1"), ("#!/bin/sh", "", "2")])
-def test_only_a_script_is_rewritten_under_a_reader(volume: Path, first: str, conflict: str, content: str) -> None:
+@pytest.mark.parametrize("first", ["1", "#!/bin/sh"])
+def test_file_is_not_rewritten_under_a_reader(volume: Path, first: str) -> None:
     deploy(volume, {"a": first})
     with (volume / "a").open():
-        assert sync_tree(volume, stage(volume, {"a": "2"}), in_place=True) == conflict
-    assert files_of(volume) == {"a": content}
+        assert sync_tree(volume, stage(volume, {"a": "2"}), in_place=True) == "a"
+    assert files_of(volume) == {"a": first}
     assert (sync_tree(volume, stage(volume, {"a": "2"}), in_place=True), files_of(volume)) == ("", {"a": "2"})
 
 
