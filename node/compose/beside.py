@@ -41,6 +41,8 @@ class PackedPath:
     """The local image with content that is too large for a secret."""
     entries: Sequence[ArchiveEntry] = ()
     """The same content for a secret of the kind `file` or `folder`, the root first; empty if it does not fit one."""
+    is_empty: bool = False
+    """Whether the path is a folder with nothing but folders and mount points in it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,8 @@ class MountContext:
     kind_of: Callable[[str], PathKind]
     pack: Callable[[str, Mapping[str, PathKind]], PackedPath]
     """Packs a local path, without the contents of the given paths below it."""
+    has_value: Callable[[str, bytes], bool]
+    """Returns whether the cluster's secret of this name has this value."""
     running: Sequence[ServiceConfig]
     on_hosts: Collection[str]
     """The volumes and written folders that hosts have, including those of containers that no longer exist."""
@@ -82,6 +86,8 @@ class RelativeMount:
     """The secret with the content, for any target."""
     value: bytes | None = field(default=None, repr=False)
     """The value of that secret; None if there is nothing to upload."""
+    is_emptied: bool = False
+    """Whether this checkout has no files here, so that those of the running release are deleted from the volume."""
 
     @property
     def is_written(self) -> bool:
@@ -99,7 +105,8 @@ def plan_relative_mounts(project: Project, context: MountContext) -> tuple[Proje
         _pack(each, {one.path: one.kind for one in found if one.source and _is_below(one, each)}, project, context)
     secrets = {each.mount.name: each.value for each in found if each.mount}
     project = with_launches(project, lambda config, launch: _rewritten(config, launch, found, context))
-    return replace(project, secrets={**project.secrets, **secrets}), found
+    emptied = tuple(each.shown for each in found if each.is_emptied)
+    return replace(project, secrets={**project.secrets, **secrets}, emptied_paths=emptied), found
 
 
 def relative_volumes(project: Project, configs: Iterable[ServiceConfig]) -> set[str]:
@@ -225,6 +232,12 @@ def _pack(each: RelativeMount, below: Mapping[str, PathKind], project: Project, 
         _check_missing(each, running)
     is_skipped = (each.kind == "missing" and (each.source or not below)) or (is_filled and each.kind == "folder")
     packed = PackedPath() if is_skipped else context.pack(each.path, below)
+    if packed.is_empty and each.source in {*context.on_hosts, *named_volumes(context.running)}:
+        # Git leaves ignored folders empty, and the volume may have the only copy of what another checkout has brought.
+        if running is None or context.has_value(running.name, b""):
+            packed = PackedPath()
+        else:
+            each.is_emptied = not context.has_value(running.name, packed.value)
     if packed.entries and not each.source and not each.is_inherited_or_nested:
         # These kinds stay in memory on hosts, and need no feature level.
         name, root = f"{project.name}.copy.{_identity(each.shown)}", packed.entries[0]

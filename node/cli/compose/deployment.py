@@ -128,10 +128,14 @@ class Deployment:
             self.stack.session.confirm(clean(f"The files lack the restriction {lifted}. Remove it?"), yes=yes)
 
     def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
-        """Ask before `plan` leaves data behind: in paths that get `:ro`, or in the anonymous volumes of orphans.
+        """Ask before `plan` gives up data: in paths that are emptied or get `:ro`, or in orphans' anonymous volumes.
 
         Raises CliError without consent.
         """
+        if paths := ", ".join(self.project.emptied_paths):
+            question = f"This checkout has no files in {paths}. Delete those that earlier releases have put there?"
+            hint = "to keep them, list the path under `x-corral: {data: […]}`"
+            self.stack.session.confirm(clean(f"{question} ({hint})"), yes=yes)
         if volumes := ", ".join(dict.fromkeys(each.made_read_only for each in plan if each.made_read_only)):
             question = f"With `:ro`, containers see the project's files, and nothing that they wrote to {volumes}."
             self.stack.session.confirm(clean(f"{question} Go on?"), yes=yes)

@@ -90,6 +90,7 @@ def adapt_to_cluster(
     around = MountContext(
         kind_of=kind_of,
         pack=Packer(session, report, project.name, uploads).pack,
+        has_value=lambda name, value: name in stack.secrets and stack.has_value(name, value),
         running=stack.configs(),
         on_hosts={row["name"] for row in volumes},
         is_here=where.here and named == {host},

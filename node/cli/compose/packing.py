@@ -60,7 +60,8 @@ class Packer:
                     head.write(chunk)
             mode = _mode_of(root)
             if size <= MAX_VALUE_BYTES:
-                return PackedPath(head.getvalue(), mode, entries=() if mount_points else _plain_entries(root))
+                entries = () if mount_points else _plain_entries(root)
+                return PackedPath(head.getvalue(), mode, entries=entries, is_empty=_is_empty(root, mount_points))
             return PackedPath(digest.digest(), mode, self._image(_Layer(root, mount_points, digest.digest(), size)))
         except (OSError, ValueError) as error:
             advice = (
@@ -167,6 +168,11 @@ def _walk(root: Path, folder: Path, mount_points: Mapping[str, PathKind]) -> Ite
         elif kind_of(str(path)) != "other":
             yield TreeEntry(name, "folder", _mode_of(path))
             yield from _walk(root, path, mount_points)
+
+
+def _is_empty(root: Path, mount_points: Mapping[str, PathKind]) -> bool:
+    own = (each for each in _walk(root, root, mount_points) if str(root / each.path) not in mount_points)
+    return root.is_dir() and all(each.kind == "folder" for each in own)
 
 
 def _plain_entries(root: Path) -> list[ArchiveEntry]:

@@ -352,3 +352,26 @@ def test_consent_to_a_read_only_copy_gives_up_no_other_data(compose: Compose, se
     assert "nothing that they wrote to shop_a.conf." in compose("up -d").err
     lines(compose("up -d -y"))
     assert shape(served) == "volume file project-folder"
+
+
+def test_empty_folder_of_another_checkout_deletes_files_only_with_consent(compose: Compose, served: Served) -> None:
+    project("./a:/uploads")
+    put({"a/2019/photo": "1", "a/.gitkeep": ""})
+    lines(compose("up -d"))
+    before = launch(served)
+    Path("a/2019/photo").unlink()
+    refused = compose("up -d")
+    assert (bool(refused.code), "no files in ./a" in refused.err, launch(served)) == (True, True, before)
+    lines(compose("up -d --yes"))
+    assert launch(served) != before
+    lines(compose("up -d"))
+
+
+def test_empty_folder_after_a_missing_one_leaves_the_volume_alone(compose: Compose) -> None:
+    project("./a:/uploads")
+    put({"a/photo": "1"})
+    lines(compose("up -d"))
+    shutil.rmtree("a")
+    lines(compose("up -d"))
+    Path("a").mkdir()
+    assert compose("diff").code == 0
