@@ -93,6 +93,10 @@ class ReachPort(_Record, frozen=True, tag="port"):
     port: int
 
 
+class ProbePort(ReachPort, frozen=True, tag="probe"):
+    """Connect to a port of a container, and end at once. Only releases send it, which need feature level 5."""
+
+
 class ReachOrchestrator(_Record, frozen=True, tag="orchestrator"):
     """Connect to the API of the orchestrator `name`, which is `kubernetes` or `swarm`.
 
@@ -147,7 +151,7 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
 
 
 ImageRequest = AddImage | SendImage | SendMissingLayers | FetchImage | RemoveImage
-Reach = ReachDocker | ReachPort | ReachOrchestrator
+Reach = ReachDocker | ReachPort | ProbePort | ReachOrchestrator
 StreamRequest = (
     ReadLog | RunCommand | RunCommandAs | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
 )

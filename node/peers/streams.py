@@ -36,6 +36,7 @@ from node.peers.stream_messages import (
     ImageRequest,
     Input,
     InputEnd,
+    ProbePort,
     Reach,
     ReachDocker,
     ReachOrchestrator,
@@ -73,8 +74,8 @@ from protocol.wire import Frame, FrameReader, encode_frame
 MAX_STREAMS = 1024
 """Maximum number of streams that this host serves at the same time."""
 STATS_INTERVAL = 1.0
-PROBE_TIMEOUT = 2.0
-"""Seconds after which a port that has not refused a connection counts as open."""
+PROBE_TIMEOUT = 5.0
+"""Seconds to wait for a host to say whether a container's port is open."""
 DRAIN_TIMEOUT = 5.0
 """Seconds that the serving side waits, after its last message, for the other side to close the stream."""
 
@@ -131,16 +132,16 @@ class Streams:
         async with run_stream_end(channel, reader, early) as stream:
             yield stream
 
-    async def is_port_closed(self, row: Container, port: int) -> bool:
-        """Return whether a container's host fails to connect to one of its ports; False if that host is silent."""
+    async def is_port_closed(self, row: Container, port: int) -> bool | None:
+        """Return whether a container's host fails to connect to one of its ports; None if that host is silent."""
         answer = None
         try:
             with trio.move_on_after(PROBE_TIMEOUT):
-                async with self.open(row.host_id or 0, ReachPort(row.id, port)) as stream:
+                async with self.open(row.host_id or 0, ProbePort(row.id, port)) as stream:
                     answer = await stream.receive()
         except* (StreamFailed, StreamClosed):
             pass
-        return isinstance(answer, Ended) and bool(answer.error)
+        return bool(answer.error) if isinstance(answer, Ended) else None
 
     @asynccontextmanager
     async def _open_here(self, request: StreamRequest) -> AsyncIterator[StreamEnd]:
@@ -240,6 +241,9 @@ class Streams:
                         ended = await self._read_log(request, stream)
                 case RunCommand() | Attach() | CopyFiles():
                     ended = await self._run_command(request, stream)
+                case ProbePort():
+                    async with self._connect(request):
+                        ended = Ended()
                 case ReachDocker() | ReachPort() | ReachOrchestrator():
                     async with self._connect(request) as connection:
                         if isinstance(request, ReachOrchestrator):

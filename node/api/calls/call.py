@@ -113,8 +113,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     lost: Callable[[], Collection[NodeId]] = frozenset
     """Returns the ids of the nodes whose hosts do not answer."""
     logs: MergedLogs
-    is_port_closed: Callable[[Container, int], Awaitable[bool]]
-    """Returns whether a container refuses connections to a port."""
+    is_port_closed: Callable[[Container, int], Awaitable[bool | None]]
+    """Returns whether a container refuses connections to a port; None if its host does not answer."""
     images: LocalImages
     comparer: SecretComparer
     """Compares stored secrets with given values."""

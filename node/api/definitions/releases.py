@@ -131,7 +131,7 @@ def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
             else:
                 changes.append(command)
         if closed := await find_closed_port(StackView(call.state, stack), changes, call.node.is_port_closed):
-            raise ApiError("Conflict", f"{closed}: give its domain the port at which it listens")
+            raise ApiError("Conflict", closed)
         return c.DeployRelease(
             id=stack.id,
             key=data.get("key") or call.new_uuid(),

@@ -15,8 +15,8 @@ from node.state.tables.health import is_container_ready
 
 MAX_CONCURRENT_PROBES = 16
 
-PortProbe = Callable[[Container, int], Awaitable[bool]]
-"""Returns whether a container refuses connections to a port; False if its host cannot tell."""
+PortProbe = Callable[[Container, int], Awaitable[bool | None]]
+"""Returns whether a container refuses connections to a port; None if its host cannot tell."""
 
 
 def _new_ports(view: StackView, changes: Sequence[c.ServiceCommand]) -> Iterator[tuple[Container, int]]:
@@ -31,13 +31,16 @@ def _new_ports(view: StackView, changes: Sequence[c.ServiceCommand]) -> Iterator
 
 
 async def find_closed_port(view: StackView, changes: Sequence[c.ServiceCommand], is_closed: PortProbe) -> str:
-    """Say which container refuses the port that `changes` would send its requests to; empty if none does."""
+    """Say which port that `changes` would send requests to is not known to be open, with advice; else empty."""
     found, limiter = list[str](), trio.CapacityLimiter(MAX_CONCURRENT_PROBES)
 
     async def probe(row: Container, port: int) -> None:
         async with limiter:
-            if await is_closed(row, port):
-                found.append(f"{row.title} refuses connections to port {port}")
+            if (closed := await is_closed(row, port)) is None:
+                found.append(f"the host of {row.title} does not confirm that port {port} is open: try again")
+            elif closed:
+                advice = "give its domain the port at which it listens"
+                found.append(f"{row.title} refuses connections to port {port}: {advice}")
 
     async with trio.open_nursery() as nursery:
         for row, port in _new_ports(view, changes):

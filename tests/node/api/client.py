@@ -141,11 +141,13 @@ class NoOrchestrator:
 
 CLOSED_PORT = 9
 """The only port at which containers refuse connections."""
+SILENT_PORT = 13
+"""The port about which hosts do not answer."""
 
 
-async def _is_port_closed(row: object, port: int) -> bool:
+async def _is_port_closed(row: object, port: int) -> bool | None:
     await trio.lowlevel.checkpoint()
-    return port == CLOSED_PORT
+    return None if port == SILENT_PORT else port == CLOSED_PORT
 
 
 def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:

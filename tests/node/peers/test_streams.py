@@ -303,3 +303,13 @@ async def test_host_that_is_not_reached_is_named(both: Both) -> None:
     with pytest.raises(StreamFailed, match=r"cannot be reached|broke off|did not begin"):
         async with both.asker.streams.open(THERE, ReadLog(number, follow=False)):
             pass
+
+
+async def test_probe_tells_an_open_port_from_a_closed_one_and_from_a_silent_host(both: Both) -> None:
+    number, engine, probe = await both.run_container(), both.runner.engine, both.asker.streams.is_port_closed
+    row = replace(both.replica.state.containers[number], address="10.42.2.9")
+    await engine.start(await engine.create(ContainerSpec(name="web", launch=launch(), address=row.address)))
+    both.replica.state = replace(both.replica.state, containers={number: row})
+    assert (await probe(row, 80), await probe(row, 81)) == (False, True)
+    both.runner.scope.cancel()
+    assert await probe(row, 80) is None

@@ -21,7 +21,7 @@ from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import give_key
 from tests.fakes.states import launch, node_id
-from tests.node.api.client import CLOSED_PORT, Answer
+from tests.node.api.client import CLOSED_PORT, SILENT_PORT, Answer
 from tests.node.capabilities.redeploys.test_redeployer import BROKEN, SCOPE, Shop, build, opened
 
 DATA = ("rows:/data",)
@@ -557,7 +557,7 @@ async def test_change_of_settings_takes_the_new_build_of_a_tag_only_if_asked(
         assert ((await outcome(shop)).state, shop.runs("app", number)) == ("succeeded", True)
 
 
-@pytest.mark.parametrize(("port", "status"), [(CLOSED_PORT, 409), (81, 202)])
+@pytest.mark.parametrize(("port", "status"), [(CLOSED_PORT, 409), (SILENT_PORT, 409), (81, 202)])
 async def test_domain_is_not_routed_to_a_closed_port(autojump_clock: MockClock, port: int, status: int) -> None:
     async with opened(domains=(Domain(name="a.internal"),)) as shop:
         answer = await request_step(shop, "update", {"domains": ["a.internal:80", f"b.internal:{port}"]})
