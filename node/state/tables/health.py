@@ -16,9 +16,11 @@ from node.commands import HealthVerdict, ReportHealth
 from node.model import Container, Done, Health, Host, RefusedError, Service, ServiceHealth, Stack
 from node.state.handlers import handles
 from node.state.jobs import has_ended
+from node.state.launch_history import version_numbered
 from node.state.resources.volumes import may_lose_data, sources_of
 from node.state.rules.domains import target_ports
 from node.state.tables.hosts import host_by_node
+from node.state.traffic.traefik import read_labels
 from node.state.txn import Txn
 
 OBSERVERS = 3
@@ -170,10 +172,13 @@ def readiness_ports(stack: Stack, service: Service) -> list[int]:
     release, launch = stack.open_release, service.launch
     if release is None or service.id not in release.watched or launch.network_mode != "managed":
         return []
-    if not (launch.health_check or launch.health_cmd):
-        return sorted(target_ports((*service.domains, *service.label_domains)))
-    good = (one.settings for each in stack.good_releases[:1] for one in each.services if one.id == service.id)
-    return sorted(target_ports(service.domains) - target_ports(one for each in good for one in each.domains or ()))
+    ports = target_ports((*service.domains, *service.label_domains))
+    if launch.health_check or launch.health_cmd:
+        for good in (one for each in stack.good_releases[:1] for one in each.services if one.id == service.id):
+            version = version_numbered(service, good.version)
+            labelled = read_labels(version.launch).domains if version else ()
+            ports -= target_ports((*(good.settings.domains or ()), *labelled))
+    return sorted(ports)
 
 
 def _next_ready_port(txn: Txn, row: Container, after: int) -> int | None:

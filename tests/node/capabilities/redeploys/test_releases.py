@@ -562,3 +562,14 @@ async def test_domain_is_not_routed_to_a_closed_port(autojump_clock: MockClock, 
     async with opened(domains=(Domain(name="a.internal"),)) as shop:
         answer = await request_step(shop, "update", {"domains": ["a.internal:80", f"b.internal:{port}"]})
         assert (answer.status, len(shop.service("app").domains)) == (status, 1 if status == 409 else 2)
+
+
+async def test_port_of_traefik_labels_is_checked_beside_a_health_check(autojump_clock: MockClock) -> None:
+    labels = {
+        "traefik.http.routers.a.rule": "Host(`a.internal`)",
+        "traefik.http.services.a.loadbalancer.server.port": "81",
+    }
+    async with opened() as shop:
+        begin(shop, upgrade(shop, "app", 2, labels=labels, health_cmd=("CMD", "true")))
+        await trio.sleep(10)
+        assert 81 in {row.ready_port for row in shop.running("app")}
