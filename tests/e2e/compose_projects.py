@@ -74,7 +74,8 @@ EXAMPLES = {
           ulimits: {nofile: {soft: 100, hard: 200}}
           sysctls: {net.core.somaxconn: 77}
         """,
-        "ulimit -n; cat /proc/sys/net/core/somaxconn; grep CapBnd /proc/1/status; stat -fc %b /tmp /dev/shm",
+        "grep 'open files' /proc/1/limits | tr -s ' ' | cut -d' ' -f4;"
+        " cat /proc/sys/net/core/somaxconn; grep CapBnd /proc/1/status; stat -fc %b /tmp /dev/shm",
         "100\n77",
     ),
     "image": Example(
