@@ -96,10 +96,10 @@ def lifted_restrictions(
     The requests of a removed path go to a shorter one, and a new path takes requests from a shorter one. The same
     goes for a name and the wildcard over it. With `or_widened`, a list that gains an entry counts too.
     """
-    old, new = _options_by_route(before), _options_by_route(after)
+    old, new = _options_by_name(before), _options_by_name(after)
     found = []
-    for name, path in sorted(old.keys() | new.keys()):
-        one, other = (_options_at(routes, name, path) for routes in (old, new))
+    for name, path in sorted({(name, path) for names in (old, new) for name in names for path in names[name]}):
+        one, other = (_options_at(names, name, path) for names in (old, new))
         pairs = {key: (getattr(one, key), getattr(other, key)) for key in _RESTRICTIONS if one and other}
         widened = [key for key, (was, now) in pairs.items() if or_widened and key != "rate_limit" and {*now} - {*was}]
         if lost := [key for key, (was, now) in pairs.items() if was and (not now or key in widened)]:
@@ -107,18 +107,23 @@ def lifted_restrictions(
     return found
 
 
-def _options_at(routes: Mapping[tuple[str, str], DomainOptions], name: str, path: str) -> DomainOptions | None:
-    served = name if any(each == name for each, _ in routes) else wildcard_over(name)
-    prefixes = ((served, path[:length]) for length in range(len(path), -1, -1))
-    return next((routes[each] for each in prefixes if each in routes), None)
+def _options_at(names: Mapping[str, Mapping[str, DomainOptions]], name: str, path: str) -> DomainOptions | None:
+    paths = names.get(name) or names.get(wildcard_over(name), {})
+    prefixes = (path[:length] for length in range(len(path), -1, -1))
+    return next((paths[each] for each in prefixes if each in paths), None)
 
 
-def _options_by_route(requests: Iterable[DomainRequest]) -> dict[tuple[str, str], DomainOptions]:
+def _options_by_name(requests: Iterable[DomainRequest]) -> dict[str, dict[str, DomainOptions]]:
+    """Return the options of the requested domains by name, and then by path."""
     labelled, declared = list[Domain](), list[Domain]()
     for launch, domains in requests:
         labelled += read_labels(launch).domains
         declared += domains
-    return {route_of(each): each.options for each in (*labelled, *declared)}
+    found: dict[str, dict[str, DomainOptions]] = {}
+    for each in (*labelled, *declared):
+        name, path = route_of(each)
+        found.setdefault(name, {})[path] = each.options
+    return found
 
 
 def is_built_in_balancer(row: Service) -> bool:
