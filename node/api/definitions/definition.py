@@ -219,6 +219,8 @@ class Definition:
     """Updates cached data from other hosts before the resource with the given id (None: the list) is shown."""
     fetch: Callable[[Call], Awaitable[Sequence[Any]]] | None = None
     """Loads the rows of a type that is not stored in the cluster state; the result becomes `Call.fetched`."""
+    is_strict: bool = False
+    """Whether unknown fields in a request are refused. Otherwise they are ignored, as Rancher's clients expect."""
     is_written_back: bool = False
     """Whether clients read all rows and send them back as the new set.
 

@@ -44,6 +44,7 @@ DOMAIN_OPTIONS = Definition(
         "stripPrefix": define("boolean", CREATE | NULLABLE, description="whether requests lose the domain's path"),
     },
     acl={"admin": "c", "project": "c"},
+    is_strict=True,
 )
 OPTIONS_FIELD = define(
     "map[domainOptions]",

@@ -38,6 +38,9 @@ def read_input(definition: Definition, data: Mapping[str, Any], mode: Mode, call
     Only in the mode `create` are defaults added and required fields enforced.  Nested objects are always read in
     that mode, even in an update.
     """
+    if definition.is_strict and (unknown := data.keys() - definition.fields.keys() - {"type"}):
+        name = min(unknown)[:60]
+        raise ApiError("InvalidOption", f"expected one of {', '.join(definition.fields)}, got {name!a}", field=name)
     wanted: Input = {}
     for name, spec in definition.fields.items():
         if not may_set(spec, mode, call.role):

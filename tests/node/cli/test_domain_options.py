@@ -114,3 +114,11 @@ def test_built_in_balancer_refuses_what_it_would_ignore(own: int, typed: Typed, 
         with pytest.raises(CliError) as caught:
             post(served, f"loadbalancerservices/1s2?action={action}", body)
         assert "node domain" in str(caught.value.why)
+
+
+def test_misspelt_option_is_refused(typed: Typed, served: Served) -> None:
+    typed(*WEB)
+    body = {"domains": ["a.example"], "domainOptions": {"a.example": {"alow": ["::1"]}}}
+    with pytest.raises(CliError) as caught:
+        post(served, "services/1s1?action=update", body)
+    assert ("got 'alow'" in str(caught.value.why), served.replica.state.services[1].domains) == (True, ())
