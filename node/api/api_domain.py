@@ -3,8 +3,12 @@
 The balancer connects to the metadata server's port, which no firewall closes, and where addresses cannot be forged. It
 names the visitor by the PROXY protocol (version 1). A member's external service can make the balancer connect there
 too, but never with that header. Visitors authenticate as on the API's own port.
+
+An application under a sibling domain can set cookies for this one, and so log a visitor in to its own account. Cookies
+therefore have the prefix `__Host-` here, which browsers accept only from the host itself (RFC 6265bis, 4.1.3.2).
 """
 
+import dataclasses
 import re
 import socket
 from collections.abc import Callable, Mapping
@@ -13,6 +17,7 @@ from functools import cached_property
 
 import trio
 
+from node.api.calls.browser import COOKIE as CSRF_COOKIE
 from node.http.server.errors import http_error
 from node.http.server.messages import HttpLimits, Request, Response
 from node.http.server.routing import Routes
@@ -25,6 +30,28 @@ from protocol.ids import NodeId
 HEADER_TIMEOUT, MAX_HEADER_BYTES = 5.0, 107
 _PROXY_HEADER = re.compile(rb"PROXY TCP[46] (?:::ffff:(?=[0-9]++\.))?([0-9a-f.:]++) [0-9a-f.: ]++\r\n")
 _HTTPS_ONLY = http_error(403, "this domain takes no plain HTTP: use https://, and list a CDN in `trusted.proxies`")
+_HOST_PREFIX = "__Host-"
+
+
+def read_host_cookies(request: Request) -> Request:
+    """Return a request with only its `__Host-` cookies, under their plain names, and the CSRF cookie."""
+    sent = [each.strip(" ") for name, value in request.headers if name == "cookie" for each in value.split(";")]
+    kept = (each.removeprefix(_HOST_PREFIX) for each in sent if each.startswith((_HOST_PREFIX, f"{CSRF_COOKIE}=")))
+    others = (each for each in request.headers if each[0] != "cookie")
+    return dataclasses.replace(request, headers=(*others, ("cookie", "; ".join(kept)))) if sent else request
+
+
+def write_host_cookies(response: Response) -> Response:
+    """Return a response that sets its cookies with the prefix `__Host-`, except the CSRF cookie, which scripts read."""
+    headers = ((name, _host_cookie(value) if name == "Set-Cookie" else value) for name, value in response.headers)
+    return Response(response.status, response.body, tuple(dict.fromkeys(headers)))
+
+
+def _host_cookie(cookie: str) -> str:
+    if cookie.startswith(f"{CSRF_COOKIE}="):
+        return cookie
+    kept = (each for each in cookie.split("; ") if not each.startswith(("Path=", "Secure")))
+    return f"{_HOST_PREFIX}{'; '.join(kept)}; Path=/; Secure"
 
 
 class ApiDomainServer:
@@ -60,7 +87,13 @@ class ApiDomainServer:
     @cached_property
     def _pool(self) -> ConnectionPool:
         to = self._routes()
-        return ConnectionPool(to.handle, HttpLimits(), to.upgrade, to.tunnel, relays=to.relay, gate=self._refuse)
+
+        async def handle(request: Request) -> Response:
+            return write_host_cookies(await to.handle(request))
+
+        return ConnectionPool(
+            handle, HttpLimits(), to.upgrade, to.tunnel, relays=to.relay, gate=self._refuse, rewrite=read_host_cookies
+        )
 
     def _domain(self) -> str | None:
         host = host_of_node(self._replica.state, self._me)

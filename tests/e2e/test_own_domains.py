@@ -47,7 +47,12 @@ def test_every_host_serves_the_api_to_visitors_as_strangers(cluster: Cluster) ->
     login = curl(cluster, "h2", f"{api}/token", "--json", body, "-H", "X-Forwarded-For: 127.0.0.1")
     assert f"x-api-client-ip: {lab.address(VISITOR)}" in login
     (token,) = re.findall(r'"jwt": ?"([^"]+)"', login)
-    headers = (f"-H{each}" for each in (*WEBSOCKET, f"Cookie: token={token}", f"Sec-WebSocket-Key: {'A' * 22}=="))
+    assert " 401" in curl(cluster, "h1", f"{api}/hosts", "-b", f"token={token}")[:13]
+    by_cookie = json.dumps({"code": f"root:{PASSWORD}", "cookie": True})
+    assert "set-cookie: __Host-token=" in curl(cluster, "h2", f"{api}/token", "--json", by_cookie)
+    headers = (
+        f"-H{each}" for each in (*WEBSOCKET, f"Cookie: __Host-token={token}", f"Sec-WebSocket-Key: {'A' * 22}==")
+    )
     events = f"{api}/projects/1a5/subscribe?eventNames=resource.change"
     assert " 101 " in curl(cluster, "h1", events, "--http1.1", "-D-", "-o/dev/null", *headers)
 
