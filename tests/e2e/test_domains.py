@@ -103,3 +103,10 @@ def test_domain_behind_a_cdn_knows_its_visitors_and_is_closed_to_strangers(
         assert ask("h2", "X-Forwarded-For: 192.0.2.1", at=api, path="/v1").split()[1] == friend
     line = f"{friend} GET {name}/cart 401"
     eventually(lambda: cluster.node("h2", "logs", "corral-domains/balancer").count(line) == 1, "it is logged once")
+
+    # Exit code 0 means that a change is in effect, also beside custom lines that HAProxy refuses.
+    typo = ["node", "lb", "update", "corral-domains/balancer", "--haproxy-global", "no-such-keyword"]
+    refused = cluster.lab.exec("h2", typo, check=False)
+    assert (refused.returncode, "no-such-keyword" in refused.stderr) == (1, True)
+    cluster.node("h2", "domain", "update", name, "--allow", "192.0.2.1")
+    assert ask("h2", login) == "403"

@@ -105,6 +105,15 @@ class Haproxy:
         """Whether HAProxy has answered in the last round."""
         return not self._silent_rounds
 
+    def has_judged(self, layout: BalancerLayout) -> bool:
+        """Return whether HAProxy has loaded or refused `layout`."""
+        return self.is_responsive and layout in (self.files.accepted, self._refused)
+
+    def has_routes_of(self, layout: BalancerLayout) -> bool:
+        """Return whether HAProxy has loaded `layout`, apart from its custom lines."""
+        accepted = self.files.accepted
+        return accepted is not None and _without_custom_lines(accepted) == _without_custom_lines(layout)
+
     async def prepare(self, wanted: BalancerLayout, finder: TargetFinder) -> None:
         """Write the configuration files before the container starts, or raise EngineError.
 

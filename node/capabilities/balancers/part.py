@@ -15,14 +15,16 @@ from node.capabilities.balancers.plan.status import (
     LASTING_PROBLEM,
     BackendCounts,
     BalancerStatus,
+    ConfigVerdict,
     TargetStatus,
     combine_statuses,
+    keeps_running,
 )
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
 from node.plan.host.spec import BALANCER_HANDOVER, ipv6_ports, runs_haproxy
-from node.ports import EngineError, HasState, Offload, StreamingEngine
+from node.ports import EngineError, Offload, Replica, StreamingEngine
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 
@@ -49,6 +51,7 @@ class _OwnBalancer:
     task: trio.CancelScope | None = None
     handover: "Ipv6Handover | None" = None
     ipv6_problem: str | None = None
+    verdict: ConfigVerdict | None = None
 
     @property
     def problem(self) -> str | None:
@@ -65,7 +68,7 @@ class Balancers:
     """Writes the configuration of each load balancer container on this host, and keeps its HAProxy up to date."""
 
     me: NodeId
-    replica: HasState
+    replica: Replica
     engine: StreamingEngine
     root: Path | None
     """The parent directory of the balancers' configuration folders; None disables this class, as with a fake engine."""
@@ -117,10 +120,13 @@ class Balancers:
             self.wakeup.set()
 
     async def status_of(self, service_id: int) -> BalancerStatus:
-        """Return the counters of a balancer's containers on this host."""
+        """Return the counters and verdicts of a balancer's containers on this host."""
         found = [await own.haproxy.status() for own in list(self._own.values()) if own.row.service_id == service_id]
         status: BalancerStatus = await self.offload(combine_statuses, found)
-        return status
+        if self.root is None:  # A fake engine runs no HAProxy to wait for.
+            return replace(status, verdicts=(ConfigVerdict(self.me, self.replica.applied_index),))
+        running = (own for own in self._own.values() if own.row.service_id == service_id and keeps_running(own.row))
+        return replace(status, verdicts=tuple(own.verdict or ConfigVerdict(self.me) for own in running))
 
     async def targets(self) -> list[TargetStatus]:
         """Return the state and counters of each backend server of all load balancers on this host."""
@@ -148,7 +154,8 @@ class Balancers:
         try:
             async with trio.open_nursery() as nursery:
                 while True:
-                    state, facts = self.replica.state, (self.lost(), self.is_current(), len(self._own))
+                    state = self.replica.state
+                    facts = self.lost(), self.is_current(), len(self._own), self.replica.applied_index
                     if self.root is not None and (state is not seen_state or facts != seen_facts):
                         seen_state, seen_facts = state, facts
                         await self._reconcile(state, self.root, nursery)
@@ -234,7 +241,11 @@ class Balancers:
         before, wait = own.problem, MAX_INTERVAL
         is_to_run = own.row.desired == "running" and own.haproxy.files.layout is not None
         if is_to_run or own.row.seen.status == "running":
-            wait = await own.haproxy.follow(*await self._plan(own.row))
+            index = self.replica.applied_index
+            layout, finder = await self._plan(own.row)
+            wait = await own.haproxy.follow(layout, finder)
+            if own.haproxy.has_judged(layout):
+                own.verdict = ConfigVerdict(self.me, index, own.haproxy.problem, own.haproxy.has_routes_of(layout))
             self._open_handover(own)
         if own.handover is not None:
             own.ipv6_problem = own.handover.find_problem() if own.haproxy.is_responsive and is_to_run else None

@@ -5,6 +5,7 @@ from typing import Any, TypeVar
 
 import click
 
+from node.cli.balancer_reloads import wait_for_reload
 from node.cli.commands import services
 from node.cli.commands.upgrades import call_action, fail_if_rolled_back
 from node.cli.completing import complete_names, complete_stacks
@@ -173,7 +174,7 @@ def update(session: ApiSession, /, balancer: str, **option_values: Any) -> None:
     """Change a load balancer; `node lb create --help` explains rules.
 
     --rule replaces the rules with the same listener, and --cert replaces all certificates. --haproxy-global and
-    --haproxy-defaults replace the custom lines of their section; `node lb ls` says if HAProxy refuses them.
+    --haproxy-defaults replace the custom lines of their section; the command fails if HAProxy refuses them.
 
     Containers are replaced, one by one, only for another image or other public ports. A new port is public, unless the
     balancer has only internal ports.
@@ -195,6 +196,7 @@ def update(session: ApiSession, /, balancer: str, **option_values: Any) -> None:
     if launch:
         _replace_containers(session, found, launch)
     wait_for(session, [Goal("service", name, found.id)])
+    wait_for_reload(session, found.id)
     session.printer.one(session.client.get(session.path("lb", found.id)), f"{outcome_verb(session, 'updated')} {name}")
 
 

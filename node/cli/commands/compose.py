@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 import click
 import msgspec
 
+from node.cli.balancer_reloads import wait_for_stack_routes
 from node.cli.commands.compose_containers import down, exec_
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
@@ -313,6 +314,8 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
     check_files_arrived(deployment.project, deployment.stack, names)
+    if deployment.stack.row:
+        wait_for_stack_routes(session, deployment.stack.row["id"])
     _finish(deployment, choose_services(deployment.project, services), follows=not detach)
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from node.cli.balancer_reloads import wait_for_domains
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.finding import require_domain_options
@@ -187,6 +188,7 @@ def add(session: ApiSession, /, service: str, domains: tuple[str, ...], **flags:
         if row["source"] == "label" and row.get("options") and _domain_key(row["url"]) in places:
             session.note(f"warning: {row['url']} loses the options of its labels: {_describe_options(row['options'])}")
     changed = session.client.put(session.path("service", found.id), {"domains": wanted, **options})
+    wait_for_domains(session)
     session.printer.one(changed, f"{found.names[0]} has {', '.join(changed['domains'])}")
     announce_domains(session, changed, known)
 
@@ -239,6 +241,7 @@ def update(session: ApiSession, /, domain: str, allow_all: bool, rm_user: tuple[
     if not changes:
         raise click.UsageError("nothing to change: give an option such as --allow")
     session.client.put(path, _options_body(service, [place], changes))
+    wait_for_domains(session)
     row = session.client.get(session.path("domain", row["id"]))
     session.printer.one(row, f"{place} has {_describe_options(row.get('options')) or 'no options: it is open to all'}")
     paths = [each for each in session.list("domain") if each["name"] == row["name"]] if _is_guarded(row) else []
@@ -278,6 +281,7 @@ def rm(session: ApiSession, domains: tuple[str, ...], yes: bool) -> None:
             path, {"domains": [each for each in session.client.get(path)["domains"] if _domain_key(each) != place]}
         )
         session.printer.one(rows[place], f"removed {place}")
+    wait_for_domains(session)
 
 
 @command.command("renew", examples=("node domain renew shop.example.com", "node domain renew wiki.internal --json"))

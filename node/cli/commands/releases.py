@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 import click
 
+from node.cli.balancer_reloads import wait_for_stack_routes
 from node.cli.commands.upgrades import run_upgrade_step
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
@@ -90,4 +91,5 @@ def roll_back_stacks(session: ApiSession, names: Sequence[str], number: int | No
             run_upgrade_step(session, "stack", "rollback", [each.id], yes=True)
         else:
             release = restore_release(session, each.row, number, yes=yes)
+            wait_for_stack_routes(session, each.id)
             session.printer.one({**release, "id": each.id}, describe_release(each.row, release))

@@ -2,7 +2,7 @@
 
 import base64
 import os
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
@@ -17,8 +17,7 @@ from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.providers.calls import ProviderCalls
-from node.capabilities.balancers.counters import BalancerCounters
-from node.capabilities.balancers.plan.status import BalancerStatus
+from node.capabilities.balancers.plan.status import BalancerStatus, ConfigVerdict
 from node.capabilities.clouds.machines import CloudMachines
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.keys.join_secrets import JoinSecrets
@@ -33,7 +32,7 @@ from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.inventory import VolumeInventory
 from node.engine.memory import MemoryEngine
 from node.http.server.messages import Request, Response
-from node.model import AuditEntry, RefusedError
+from node.model import AuditEntry, Host, RefusedError
 from node.ports import Offload, OrchestratorError, UsageCounters
 from protocol.ids import NodeId
 from protocol.seal import Keyring
@@ -150,17 +149,28 @@ async def _is_port_closed(row: object, port: int) -> bool | None:
     return None if port == SILENT_PORT else port == CLOSED_PORT
 
 
+class IdleBalancers:
+    """Stands in for the HAProxy of all hosts: it has no traffic, and loads each configuration at once."""
+
+    def __init__(self, replica: FakeReplica) -> None:
+        self._replica = replica
+
+    def verdict_of(self, host: Host) -> ConfigVerdict:
+        return ConfigVerdict(host.node, self._replica.applied_index)
+
+    async def status_of(self, service_id: int, hosts: Collection[Host]) -> BalancerStatus:
+        await trio.lowlevel.checkpoint()
+        return BalancerStatus(verdicts=tuple(map(self.verdict_of, hosts)))
+
+
 def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
     """Return the parts of a node that no host answers, with stand-ins for those that would run a program."""
     me, engine, link = replica.consensus.node, MemoryEngine(replica.now_ms), LoopbackLink(NodeId(""))
 
-    async def no_traffic(service_id: int) -> BalancerStatus:
-        return BalancerStatus()
-
     return {
         "alerts": SendsNothing(),
         "backups": EmptyBackups(),
-        "balancers": BalancerCounters(no_traffic, link, run_here),
+        "balancers": IdleBalancers(replica),
         "bundle": empty_bundle,
         "catalogs": EmptyCatalogs(),
         "cluster_secrets": ClusterSecrets(PRIVATE, replica, replica.rng),

@@ -8,10 +8,12 @@ import pytest
 
 from node import commands as c
 from node.api.audit.redaction import without_secrets
+from node.capabilities.balancers.plan.status import ConfigVerdict
 from node.cli.errors import CliError
 from node.model import Domain, DomainOptions
 from node.state.traffic.domains import format_options
 from tests.fakes.sealed import certificate, give_key
+from tests.node.api.client import IdleBalancers
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_accounts import SECRET, People, config as config, log_in, people as people
@@ -122,3 +124,17 @@ def test_misspelt_option_is_refused(typed: Typed, served: Served) -> None:
     with pytest.raises(CliError) as caught:
         post(served, "services/1s1?action=update", body)
     assert ("got 'alow'" in str(caught.value.why), served.replica.state.services[1].domains) == (True, ())
+
+
+@pytest.mark.parametrize(
+    ("index", "has_routes", "said"), [(0, True, "waiting for HAProxy"), (10**9, False, "typo"), (10**9, True, "")]
+)
+def test_change_succeeds_only_once_haproxy_has_its_routes(
+    typed: Typed, monkeypatch: pytest.MonkeyPatch, index: int, has_routes: bool, said: str
+) -> None:
+    typed(*WEB, "--domain", "a.example")
+    monkeypatch.setattr(
+        IdleBalancers, "verdict_of", lambda _, host: ConfigVerdict(host.node, index, "typo", has_routes)
+    )
+    result = typed("domain", "update", "a.example", "--allow", "::1", "--wait-timeout", "1")
+    assert (bool(result.code), said in result.err) == (bool(said), True)

@@ -5,6 +5,8 @@ from typing import Any, Literal
 
 import msgspec
 
+from node.model import Container
+
 MAX_TARGETS = 1000
 """Maximum number of targets listed in a status."""
 TargetState = Literal["down", "draining", "up"]
@@ -45,6 +47,17 @@ class BackendCounts(Counts, frozen=True, kw_only=True):
     service_id: int
 
 
+class ConfigVerdict(msgspec.Struct, frozen=True):
+    """What the HAProxy on one host has made of its configuration."""
+
+    node: str
+    index: int = 0
+    """The log index of the latest state whose configuration HAProxy has loaded or refused."""
+    refusal: str | None = None
+    has_routes: bool = True
+    """Whether all but the custom lines are loaded, even if there is a refusal."""
+
+
 class BalancerStatus(Counts, frozen=True, kw_only=True):
     """Counters and targets, summed over one or more containers of a balancer."""
 
@@ -53,6 +66,13 @@ class BalancerStatus(Counts, frozen=True, kw_only=True):
     targets: tuple[TargetStatus, ...] = ()
     services: tuple[BackendCounts, ...] = ()
     """The counters of the services behind HTTP rules. Unlike those of targets, they outlast a service's containers."""
+    verdicts: tuple[ConfigVerdict, ...] = ()
+    """At least one for each host that has answered, unless it runs release 0.4."""
+
+
+def keeps_running(row: Container) -> bool:
+    """Return whether a balancer's container runs HAProxy and is meant to, so that its verdict counts."""
+    return row.seen.status == row.desired == "running" and row.removed is None and not row.sidekick
 
 
 def combine_statuses(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
@@ -72,7 +92,8 @@ def combine_statuses(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
     listed = tuple(sorted(targets, key=_rank)[:MAX_TARGETS])
     services = tuple(BackendCounts(service_id=key, **sums_of(backends[key])) for key in sorted(backends)[:MAX_TARGETS])
     containers = sum(each.containers for each in found)
-    return BalancerStatus(containers=containers, targets=listed, services=services, **sums_of(found))
+    verdicts = tuple(each for status in found for each in status.verdicts)
+    return BalancerStatus(containers=containers, targets=listed, services=services, verdicts=verdicts, **sums_of(found))
 
 
 def mark_failing_targets(status: BalancerStatus) -> BalancerStatus:
