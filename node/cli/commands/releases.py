@@ -88,7 +88,7 @@ def roll_back_stacks(session: ApiSession, names: Sequence[str], number: int | No
     confirm(session, "changes the upgrade of", "stack", found, names, yes=yes, only_short=True)
     for each in found:
         if number is None and not rolls_back_by_release(each.row):
-            run_upgrade_step(session, "stack", "rollback", [each.id], yes=True)
+            run_upgrade_step(session, "stack", "rollback", [each.id], yes=yes)
         else:
             release = restore_release(session, each.row, number, yes=yes)
             wait_for_stack_routes(session, each.id)

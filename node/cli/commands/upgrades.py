@@ -357,6 +357,22 @@ _STEPS = {
 """For each command: the API action, the success message and the help text."""
 
 
+def _confirm_opened_domains(session: ApiSession, service: Json, launch: Json, *, yes: bool) -> None:
+    """Ask before the earlier launch config `launch` weakens a restriction that Traefik's labels give a domain."""
+    import msgspec  # Imported late, since --help must not load the state.
+
+    from node.state.service_kinds import NO_LAUNCH
+    from node.state.traffic.domains import lifted_restrictions, parse_domain, with_options
+
+    own = with_options(map(parse_domain, service.get("domains") or ()), service.get("domainOptions") or {})
+    before, after = (
+        [(msgspec.structs.replace(NO_LAUNCH, labels=each.get("labels") or {}, expose=("80/tcp",)), own)]
+        for each in (service["launchConfig"], launch)
+    )
+    if lifted := ", ".join(lifted_restrictions(before, after, or_widened=True)):
+        session.confirm(clean(f"The earlier version weakens the restriction {lifted}. Roll back?"), yes=yes)
+
+
 def run_upgrade_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
     """Run the step `name` (finish, rollback, cancel or continue) on the services or stacks `names`, and wait.
 
@@ -365,6 +381,10 @@ def run_upgrade_step(session: ApiSession, noun: str, name: str, names: Sequence[
     action, done, _ = _STEPS[name]
     found = session.find_all(noun, names, **({} if noun == "service" else {"include": "services"}))
     confirm(session, "changes the upgrade of", noun, found, names, yes=yes, only_short=True)
+    for each in found if name == "rollback" else ():
+        for row in [each.row] if noun == "service" else each.row.get("services") or ():
+            if previous := (open_upgrade(row).get("inServiceStrategy") or {}).get("previousLaunchConfig"):
+                _confirm_opened_domains(session, row, previous, yes=yes)
     for each in found:
         call_action(session, each, action, noun=noun)
     goals = (goal for each in found for goal in _goals_of(noun, each))
@@ -462,6 +482,7 @@ def rollback(
     name, launch = found.names[0], version["launchConfig"]
     if version["until"] is None:
         raise CliError(f"{name} has version {number} already", "", f"see `node service history {name}`")
+    _confirm_opened_domains(session, found.row, launch, yes=yes)
     undone = open_upgrade(found.row).get("inServiceStrategy") or {}
     has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
     previous = {key: value for key, value in (undone.get("previousLaunchConfig") or {}).items() if key != "version"}
