@@ -47,7 +47,7 @@ from node.plan.host.shared_namespaces import (
     with_shared_namespaces,
 )
 from node.plan.host.slots import Slots
-from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
+from node.plan.host.spec import DOCKER_NAME_PREFIX, ipv6_warning, render_spec, runs_haproxy
 from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
@@ -218,6 +218,7 @@ def _status_of(
     problems: Mapping[str, str],
 ) -> ContainerStatus:
     warning = _problem_of(there, problems) or _warning(state, row, host, attempt)
+    warning = warning or (ipv6_warning(row, state, there.command) if there else None)
     seen = _deleted_job(state, row, there) or observe(row, there, attempt, warning)
     return _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
 

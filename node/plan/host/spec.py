@@ -78,6 +78,15 @@ def ipv6_ports(container: Container, state: State) -> list[PortBinding]:
     return [each for each in container.ports if (each.bind, each.public, each.private, each.protocol) in usual]
 
 
+def ipv6_warning(container: Container, state: State, command: str) -> str | None:
+    """Return a warning if the built-in balancer's container, which runs `command`, still has IPv6 by Docker's proxy."""
+    if "haproxy" not in command or str(BALANCER_HANDOVER) in command or not ipv6_ports(container, state):
+        return None
+    return (
+        f"HAProxy sees IPv6 visitors with a private address: `node container rm {container.title}` gets a new container"
+    )
+
+
 def _decide_launch(container: Container, state: State) -> LaunchConfig:
     """Return the launch config with the fields that the cluster decides."""
     launch = container.launch

@@ -1,11 +1,13 @@
 """What the engine is told: Docker's name, labels, network and files."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from node.commands import UpdateStack
-from node.model import ServiceNetwork
-from node.plan.host.spec import render_spec
+from node.model import PortBinding, ServiceNetwork
+from node.plan.host.spec import BALANCER_HANDOVER, ipv6_warning, render_spec
+from tests.fakes.balancers import EMPTY, balancing
 from tests.fakes.states import CLUSTER_ID, done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import planned, settled, shop
 from tests.node.state.tables.test_containers import standalone
@@ -104,3 +106,11 @@ def test_internal_container_cannot_forge_packets(internal: tuple[bool, ...], dro
     state = planned(with_service(with_stack(grown(1)), scale=1, networks=networks))
     state = planned(done(state, standalone(launch=launch(labels={"corral.networks_of": "shop/web"}))))
     assert [render_spec(row, state).launch.cap_drop for row in state.containers.values()] == [dropped, dropped]
+
+
+def test_built_in_balancer_from_before_direct_ipv6_is_reported() -> None:
+    state = balancing(EMPTY, is_built_in=True)
+    (row,) = state.containers.values()
+    row = msgspec.structs.replace(row, ports=(PortBinding(public=80, private=80),))
+    assert "node container rm" in str(ipv6_warning(row, state, "haproxy -W"))
+    assert ipv6_warning(row, state, f"haproxy -W -x {BALANCER_HANDOVER}") is None
