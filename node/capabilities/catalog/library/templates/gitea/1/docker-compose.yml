@@ -4,7 +4,7 @@ services:
     environment:
       GITEA__database__DB_TYPE: sqlite3
       GITEA__server__DOMAIN: ${DOMAIN}
-      GITEA__server__ROOT_URL: https://${DOMAIN}/
+      GITEA__server__ROOT_URL: ${CORRAL_SCHEME}://${DOMAIN}/
       GITEA__server__DISABLE_SSH: "true"
       GITEA__service__DISABLE_REGISTRATION: "true"
     volumes: ["data:/data"]
@@ -15,7 +15,7 @@ services:
       retries: 6
       start_period: 5m
     x-corral:
-      domains: ["${DOMAIN}:3000"]
+      domains: ["${CORRAL_SCHEME}://${DOMAIN}:3000"]
       backup: {every: "${BACKUP}", mode: paused}
 volumes:
   data:

@@ -2,7 +2,7 @@ services:
   grafana:
     image: grafana/grafana:12.4
     environment:
-      GF_SERVER_ROOT_URL: https://${DOMAIN}/
+      GF_SERVER_ROOT_URL: ${CORRAL_SCHEME}://${DOMAIN}/
       GF_SECURITY_ADMIN_PASSWORD: ${ADMIN_PASSWORD}
       GF_SECURITY_COOKIE_SECURE: "true"
     volumes: ["data:/var/lib/grafana"]
@@ -13,7 +13,7 @@ services:
       retries: 6
       start_period: 5m
     x-corral:
-      domains: ["${DOMAIN}:3000"]
+      domains: ["${CORRAL_SCHEME}://${DOMAIN}:3000"]
       backup: {every: "${BACKUP}", mode: paused}
 volumes:
   data:

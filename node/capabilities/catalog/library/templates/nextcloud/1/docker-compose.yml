@@ -9,8 +9,8 @@ services:
       NEXTCLOUD_ADMIN_USER: admin
       NEXTCLOUD_ADMIN_PASSWORD: ${ADMIN_PASSWORD}
       NEXTCLOUD_TRUSTED_DOMAINS: ${DOMAIN}
-      OVERWRITEPROTOCOL: https
-      OVERWRITECLIURL: https://${DOMAIN}
+      OVERWRITEPROTOCOL: ${CORRAL_SCHEME}
+      OVERWRITECLIURL: ${CORRAL_SCHEME}://${DOMAIN}
     volumes: ["files:/var/www/html"]
     depends_on:
       db: {condition: service_healthy}
@@ -21,13 +21,13 @@ services:
       retries: 6
       start_period: 15m
     x-corral:
-      domains: ["${DOMAIN}:80"]
+      domains: ["${CORRAL_SCHEME}://${DOMAIN}:80"]
       backup: {every: "${BACKUP}", mode: live}
   cron:
     image: nextcloud:34-apache
     environment:
-      OVERWRITEPROTOCOL: https
-      OVERWRITECLIURL: https://${DOMAIN}
+      OVERWRITEPROTOCOL: ${CORRAL_SCHEME}
+      OVERWRITECLIURL: ${CORRAL_SCHEME}://${DOMAIN}
     volumes: ["files:/var/www/html"]
     entrypoint: [/cron.sh]
     init: true

@@ -12,7 +12,7 @@ services:
       retries: 6
       start_period: 30s
     x-corral:
-      domains: ["${DOMAIN}:80"]
+      domains: ["${CORRAL_SCHEME}://${DOMAIN}:80"]
       backup: {every: "${BACKUP}", mode: live}
 volumes:
   site:

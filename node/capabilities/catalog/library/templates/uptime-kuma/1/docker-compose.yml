@@ -11,7 +11,7 @@ services:
       retries: 6
       start_period: 1h  # The conversion of data from version 1 must not be interrupted.
     x-corral:
-      domains: ["${DOMAIN}:3001"]
+      domains: ["${CORRAL_SCHEME}://${DOMAIN}:3001"]
       backup: {every: "${BACKUP}", mode: paused}
 volumes:
   data:

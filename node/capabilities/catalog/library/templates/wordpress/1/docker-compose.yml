@@ -16,7 +16,7 @@ services:
       retries: 6
       start_period: 2m
     x-corral:
-      domains: ["${DOMAIN}:80"]
+      domains: ["${CORRAL_SCHEME}://${DOMAIN}:80"]
       backup: {every: "${BACKUP}", mode: live}
   db:
     image: mariadb:11.4
