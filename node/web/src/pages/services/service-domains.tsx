@@ -45,7 +45,7 @@ const words = speak(
 );
 
 export const DomainLink = ({ row }: { row: Domain }) => (
-  <a href={row.url} target="_blank" rel="noopener noreferrer" title={row.url}>
+  <a href={row.name.startsWith("*") ? undefined : row.url} target="_blank" rel="noopener noreferrer" title={row.url}>
     {row.name}
     {row.path}
   </a>
