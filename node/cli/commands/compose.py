@@ -12,7 +12,6 @@ from typing import Any, TypeVar
 import click
 import msgspec
 
-from node.cli.balancer_reloads import wait_for_stack_routes
 from node.cli.commands.compose_containers import down, exec_
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
@@ -283,6 +282,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     ):
         deployment.report.info(describe_release(row, restore_release(session, row, None, yes=yes)))
         deployment.stack.refresh()
+        deployment.wait_for_routes()
         _finish(deployment, choose_services(deployment.project, ()), follows=not detach)
         return
     if options.is_release and not deployment.project.is_legacy:
@@ -314,8 +314,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
     check_files_arrived(deployment.project, deployment.stack, names)
-    if deployment.stack.row:
-        wait_for_stack_routes(session, deployment.stack.row["id"])
+    deployment.wait_for_routes()
     _finish(deployment, choose_services(deployment.project, services), follows=not detach)
 
 

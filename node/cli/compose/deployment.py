@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from node.cli.balancer_reloads import wait_for_stack_routes
 from node.cli.commands.pulls import check_pulled, has_other_build, wait_for_pull
 from node.cli.compose.files import find_commit
 from node.cli.compose.jobs import Job, errors_about, run_jobs
@@ -126,6 +127,11 @@ class Deployment:
         """Ask before `plan` takes a restriction from a domain, which may have been set by hand.  Raises CliError."""
         for lifted in filter(None, (each.lifted_restrictions for each in plan)):
             self.stack.session.confirm(clean(f"The files lack the restriction {lifted}. Remove it?"), yes=yes)
+
+    def wait_for_routes(self) -> None:
+        """Wait until HAProxy serves the stack's domains and load balancers as they are now."""
+        if self.stack.row:
+            wait_for_stack_routes(self.stack.session, self.stack.row["id"])
 
     def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
         """Ask before `plan` gives up data: in paths that are emptied or get `:ro`, or in orphans' anonymous volumes.

@@ -98,7 +98,8 @@ def lifted_restrictions(
     """
     old, new = _options_by_name(before), _options_by_name(after)
     found = []
-    for name, path in sorted({(name, path) for names in (old, new) for name in names for path in names[name]}):
+    routes = {(name, path) for names in (old, new) for name, paths in names.items() for path in paths}
+    for name, path in sorted(routes):
         one, other = (_options_at(names, name, path) for names in (old, new))
         pairs = {key: (getattr(one, key), getattr(other, key)) for key in _RESTRICTIONS if one and other}
         widened = [key for key, (was, now) in pairs.items() if or_widened and key != "rate_limit" and {*now} - {*was}]
