@@ -143,7 +143,7 @@ def test_change_succeeds_only_once_haproxy_has_its_routes(
 @pytest.mark.parametrize("words", ["service rollback shop/web", "service rollback shop/web --to 1"])
 def test_rollback_asks_before_it_drops_the_restriction_of_a_label(typed: Typed, words: str) -> None:
     router, allow = "traefik.http.routers.a", "traefik.http.middlewares.m.ipallowlist.sourcerange=192.0.2.1"
-    typed(*WEB, "--label", f"{router}.rule=Host(`a.example`)")
+    typed(*WEB, "--port", "8000", "--label", f"{router}.rule=Host(`a.example`)")
     assert typed("service", "upgrade", "shop/web", "--label", f"{router}.middlewares=m", "--label", allow).code == 0
     assert "weakens the restriction allow of a.example" in typed(*words.split()).err
     assert "allow=" in typed("domain", "ls").out
