@@ -359,16 +359,11 @@ _STEPS = {
 
 def _confirm_opened_domains(session: ApiSession, service: Json, launch: Json, *, yes: bool) -> None:
     """Ask before the earlier launch config `launch` weakens a restriction that Traefik's labels give a domain."""
-    import msgspec  # Imported late, since --help must not load the state.
+    from node.cli.compose.stack import config_of  # Imported late, since --help must not load the state.
+    from node.state.traffic.domains import lifted_restrictions
 
-    from node.state.service_kinds import NO_LAUNCH
-    from node.state.traffic.domains import lifted_restrictions, parse_domain, with_options
-
-    own = with_options(map(parse_domain, service.get("domains") or ()), service.get("domainOptions") or {})
-    before, after = (
-        [(msgspec.structs.replace(NO_LAUNCH, labels=each.get("labels") or {}, expose=("80/tcp",)), own)]
-        for each in (service["launchConfig"], launch)
-    )
+    now, then = config_of(service), config_of(service | {"launchConfig": launch})
+    before, after = [(now.launch, now.domains)], [(then.launch, now.domains)]
     if lifted := ", ".join(lifted_restrictions(before, after, or_widened=True)):
         session.confirm(clean(f"The earlier version weakens the restriction {lifted}. Roll back?"), yes=yes)
 

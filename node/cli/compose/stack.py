@@ -119,7 +119,7 @@ class RemoteStack:
 
     def configs(self) -> list[ServiceConfig]:
         """Return the configuration of each service, parsed from its cached row."""
-        return [_config(row) for row in self.services.values()]
+        return [config_of(row) for row in self.services.values()]
 
     def volumes(self) -> set[str]:
         """Return the named volumes of the services."""
@@ -162,7 +162,7 @@ class RemoteStack:
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)
 
     def _to_compose_service(self, row: Json) -> ComposeService:
-        return with_names(_config(row), self._links.get(row["id"], ()), self._target_name, self._certificate_name)
+        return with_names(config_of(row), self._links.get(row["id"], ()), self._target_name, self._certificate_name)
 
     def _target_name(self, number: int) -> str | None:
         identity = f"1s{number}"
@@ -302,12 +302,12 @@ class RemoteStack:
 
 def has_containers(row: Json) -> bool:
     """Whether a service runs containers of its own."""
-    return runs_containers(_config(row))
+    return runs_containers(config_of(row))
 
 
 def images_of(row: Json) -> list[str]:
     """Return the images of a service and its sidekicks."""
-    config = _config(row)
+    config = config_of(row)
     return [each.image for each in launches_of(config.launch, config.sidekicks)]
 
 
@@ -356,7 +356,8 @@ def _launch_body(launch: LaunchConfig) -> Json:
     return body | {name: f"{prefix}{body[name]}" for name, prefix in _REFERENCES.items() if name in body}
 
 
-def _config(row: Json) -> ServiceConfig:
+def config_of(row: Json) -> ServiceConfig:
+    """Return the configuration of a service, given the API's JSON for it."""
     sidekicks = (Sidekick(name=each["name"], launch=_launch(each)) for each in row.get("secondaryLaunchConfigs") or ())
     launch = _launch(row["launchConfig"]) if row.get("launchConfig") else NO_LAUNCH
     return ServiceConfig(
