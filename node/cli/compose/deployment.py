@@ -204,10 +204,15 @@ class Deployment:
             self.report.warn(f"Found orphan services ({', '.join(orphans)}): --remove-orphans removes them")
 
     def _report_crashes(self, unchanged: Sequence[str], *, has_released: bool) -> None:
-        """Raise CliError if an unchanged service is between two crashes; only warn if a release may have mended it."""
+        """Raise CliError if an unchanged service is between two crashes; only warn if a release may have mended it.
+
+        These services have just settled, so only the cluster's list of problems still knows of their failures. A
+        problem that has a cause, such as a host that is down, is not the service's own.
+        """
         session, ids = self.stack.session, {row["id"] for row in self.stack.rows(unchanged)}
         problems = session.client.list(f"{session.scope}/problems") if ids else ()
-        for each in (each for each in problems if each["subjectId"] in ids and " is crashing" in each["what"]):
+        own = (each for each in problems if each["subjectId"] in ids and not each["cause"])
+        for each in (each for each in own if each["kind"] in ("service-down", "service-degraded", "upgrade-stuck")):
             if not has_released:
                 raise CliError(clean(each["what"]), try_=clean(each["advice"] or ""))
             self.report.warn(each["what"])

@@ -5,7 +5,7 @@ import subprocess
 
 from msgspec.structs import replace
 
-from node.commands import Observation, ReportContainers, UpgradeService
+from node.commands import Observation, ReportContainers, SetServiceState, UpgradeService
 from tests.fakes.sealed import give_key
 from tests.fakes.states import LOADED
 from tests.node.cli.conftest import Typed
@@ -23,6 +23,19 @@ def test_up_applies_settings_and_leaves_nothing_to_confirm(compose: Compose, ser
     assert deploy(compose, "image: a, user: x")[-1] == "release 2 of shop is serving"
     assert (services(served)["web"].launch.user, states(served)) == ("x", {"web": "active"})
     assert lines(compose("up -d")) == ["stack shop is up to date"]
+
+
+def test_up_fails_if_an_unchanged_service_is_between_two_crashes(compose: Compose, served: Served) -> None:
+    deploy(compose, "image: a")
+    replica, web = served.replica, services(served)["web"]
+    (row,) = (each for each in replica.state.containers.values() if each.service_id == web.id)
+    node = replica.state.hosts[row.host_id or 0].node
+    for status, message in (("exited", "web has exited"), ("running", None)):
+        seen = Observation(container_id=row.id, seen=replace(row.seen, status=status, starts=5))
+        served.do(replica.apply, ReportContainers(node=node, observations=(seen,)))
+        served.do(replica.apply, SetServiceState(id=web.id, state="active", message=message))
+    again = compose("up -d")
+    assert (again.code, "is crashing" in again.err) == (1, True)
 
 
 def test_new_containers_start_first_unless_data_a_port_or_the_file_forbids_it(compose: Compose, served: Served) -> None:
