@@ -9,6 +9,7 @@ from node.capabilities.balancers.ipv6 import LOST_MESSAGE
 from node.cli.commands.domains import with_target_health
 from node.commands import Observation, ReportContainers
 from node.model import ContainerStatus, SealedSecret
+from node.plan.leader.rounds import ClusterView
 from tests.fakes.sealed import certificate, give_key
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -170,6 +171,18 @@ def test_domain_is_degraded_while_a_running_balancer_has_a_problem(typed: Typed,
     served.do(served.replica.apply, ReportContainers(node=state.hosts[row.host_id or 0].node, observations=(report,)))
     shown = only_domain(typed)
     assert (shown["state"], LOST_MESSAGE in shown["transitioningMessage"]) == ("degraded", True)
+
+
+def test_domain_is_degraded_while_a_host_may_serve_it_as_before(typed: Typed, served: Served) -> None:
+    typed(*CREATE, "shop/web", "nginx")
+    typed("domain", "add", "shop/web", "a.example", "--allow", "192.0.2.1")
+    assert only_domain(typed)["transitioningMessage"] is None
+    host = next(each for each in served.replica.state.hosts.values() if each.name == "h3")
+    served.replica.view = ClusterView(dead_for={host.node: 100_000.0}, lost=frozenset({host.node}))
+    served.replica.round_ms = 60_000
+    served.do(served.replica.settle)
+    shown = only_domain(typed)
+    assert (shown["state"], "h3 does not answer" in shown["transitioningMessage"]) == ("degraded", True)
 
 
 def test_restricting_a_domain_names_its_paths_that_stay_open(typed: Typed) -> None:
