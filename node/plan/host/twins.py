@@ -15,7 +15,7 @@ from typing import NamedTuple
 from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
 from node.ports import EngineContainer
-from node.state.jobs import ONE_OFF_LABEL, has_ended, runs_once
+from node.state.jobs import ONE_OFF_LABEL, has_ended
 from node.state.resources.volumes import (
     is_folder,
     is_on_network,
@@ -41,8 +41,9 @@ _DATABASES = {
 """The names of the images and programs of common databases, whose role no tag, variable or option changes."""
 _SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
 _NO_SERVER = re.compile(
-    r"psql|pgbench|pg_(?!ctl)\w+|mysql(dump|admin|check)?|mariadb(-(dump|admin|check|backup))?|mongo(sh|dump|restore)?"
-    r"|(redis|valkey|keydb)-(cli|sentinel)|sleep|tail|echo|true|done|fi|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
+    r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
+    r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
+    r"|set|:|true|done|fi|sleep|tail|echo|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
 )
 """The clients and utilities in a database's image that are known not to start its server."""
 _DEFAULT_FOLDERS = {
@@ -97,7 +98,8 @@ class Twins:
             if name and self._has_priority(other, row):
                 message = (
                     f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: stop or"
-                    f" remove one of the two, or use another volume; the label {VOLUMES_LABEL}={SHARED} permits both"
+                    " remove one of the two, or use another volume; if one only reads, mount it there with `:ro`; the"
+                    f" label {VOLUMES_LABEL}={SHARED} permits both"
                 )
                 return TwinWait(message, yields=True)
             is_remote = bool(name) and other.host_id != row.host_id
@@ -204,20 +206,22 @@ class Twins:
 
 
 def _programs(command: str) -> Iterator[str]:
-    """Yield the program of a command line, or those of its `sh -c` script, without entrypoint scripts and folders."""
+    """Yield the name of the program of a command line, or those of its `sh -c` script.
+
+    An entrypoint script counts only if it is given no program to run.
+    """
     script = _SHELL.split(command[:MAX_COMMAND_CHARS], maxsplit=1)[-1]
-    for line in re.split(r"[;&\n]", script):
-        words = (word for word in _PREFIX.sub("", line).split() if "entry" not in word and "=" not in word)
-        yield next(words, "").rpartition("/")[2]
+    for line in re.split(r"[;|\n]|(?<!>)&", script):
+        if words := [word for word in _PREFIX.sub("", line).split() if "=" not in word]:
+            yield next((word for word in words if "entry" not in word), words[0]).rpartition("/")[2]
 
 
 def _runs_unknown_program(launch: LaunchConfig) -> bool:
-    """Whether a long-running container has a command, such as a script, that may start the server of its image."""
+    """Whether a container has a command, such as a script, that may start the server of its image."""
     command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
-    if not command or "--sentinel" in command or runs_once(launch) or ONE_OFF_LABEL in launch.labels:
+    if not command or "--sentinel" in command or ONE_OFF_LABEL in launch.labels:
         return False
-    programs = list(filter(None, _programs(command)))
-    return not programs or not all(map(_NO_SERVER.fullmatch, programs))
+    return len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, _programs(command)))
 
 
 def _likely_data_mount(targets: Collection[str], command: str) -> str:

@@ -106,6 +106,7 @@ def test_default_command_that_is_spelled_out_makes_a_twin() -> None:
     server = make(state.containers[1], command="entry postgres")
     assert not started(state, server)
     assert not started(state, server, created(state, command="entry postgres")[1])
+    state = pair({}, {"command": ("psql",)})
     assert started(state, server, created(state, command="entry psql")[1]) == [2]
 
 
@@ -154,7 +155,13 @@ def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None
         ({"entry_point": ("/my-entrypoint.sh",)}, "", True),
         ({"command": ("sh", "-c", "pg_isready; pg_ctl start; sleep infinity")}, "", True),
         ({"entry_point": ("/backup.sh",), "data_volumes": ("db:/data:ro",)}, "/backup.sh", False),
-        ({"entry_point": ("/backup.sh",), "labels": {START_ONCE: "true"}}, "/backup.sh", False),
+        ({"entry_point": ("/backup.sh",), "labels": {START_ONCE: "true"}}, "/backup.sh", True),
+        ({"command": ("chown", "-R", "999", "/data"), "labels": {START_ONCE: "true"}}, "", False),
+        ({"command": ("sh", "-c", "pg_isready || docker-entrypoint.sh postgres")}, "", True),
+        ({"command": ("sh", "-c", "/entrypoint.sh & tail -f /dev/null")}, "", True),
+        ({"command": ("sh", "-c", "sleep 1;" * 300 + "postgres")}, "", True),
+        ({"command": ("pg_autoctl", "run")}, "", True),
+        ({"command": ("sh", "-c", "set -e; while :; do pg_dump shop 2>&1 | gzip >/b/x; sleep 1d; done")}, "", False),
         ({"command": ("sh", "-c", "while true; do pg_dump shop; sleep 60; done")}, "", False),
         ({"data_volumes": ("db:/pg",), "environment": {"PGDATA": "/pg/"}}, "", True),
         ({"environment": {"PGDATA": "/data/second"}}, "", False),
