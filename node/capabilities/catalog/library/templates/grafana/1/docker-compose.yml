@@ -4,7 +4,6 @@ services:
     environment:
       GF_SERVER_ROOT_URL: ${CORRAL_SCHEME}://${DOMAIN}/
       GF_SECURITY_ADMIN_PASSWORD: ${ADMIN_PASSWORD}
-      GF_SECURITY_COOKIE_SECURE: "true"
     volumes: ["data:/var/lib/grafana"]
     healthcheck:
       test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:3000/api/health"]
