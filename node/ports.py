@@ -162,6 +162,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The image's id in the engine's own store, which can differ from `image_id`. Corral 0.4 pinned builds by it."""
     command: str = ""
     """The effective command line, with the image's defaults and without single quotes; empty if unknown."""
+    drops_net_raw: bool = False
+    """Whether the container was created with NET_RAW among its dropped capabilities."""
     status: Literal["created", "running", "exited"]
     address: str | None = None
     """The container's address on Docker's default bridge, while it runs there."""

@@ -80,6 +80,7 @@ def inspect_container(
         name=found["Name"].lstrip("/"),
         image_id=str(found.get("Image", "")),
         command=" ".join([found.get("Path", ""), *(found.get("Args") or ())]).replace("'", ""),
+        drops_net_raw=any(each.endswith("NET_RAW") for each in found["HostConfig"].get("CapDrop") or ()),
         status=status,  # type: ignore[arg-type]
         address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
         overlay_mac=(found["NetworkSettings"].get("Networks") or {}).get(OVERLAY_NETWORK, {}).get("MacAddress") or "",

@@ -232,6 +232,7 @@ class MemoryEngine:
             uses=spec.launch.labels.get(USES_LABEL, ""),
             name=spec.name,
             image_id=build.id,
+            drops_net_raw="NET_RAW" in spec.launch.cap_drop,
             status="created",
             exit_code=None,
             started=None,

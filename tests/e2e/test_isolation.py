@@ -1,5 +1,6 @@
 """An isolated stack beside an open one on two hosts: all pairs, also while a daemon is down."""
 
+import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -106,3 +107,21 @@ def test_only_networks_links_health_checks_and_published_ports_lead_into_an_isol
 
     cluster.node("h1", "stack", "update", "closed", "--no-isolated")
     eventually(lambda: "db.closed" in pairs.reached_by("outer_stranger_1"), "the stack is open")
+
+
+@pytest.mark.tier(4)
+def test_container_loses_net_raw_at_its_first_start_as_internal_and_keeps_its_data(cluster: Cluster) -> None:
+    def inside(script: str) -> str:
+        return cluster.node("h1", "exec", "outer_late_1", "sh", "-c", script)
+
+    def has_net_raw() -> bool:
+        return bool(int(inside("grep CapBnd /proc/1/status").split()[1], 16) & NET_RAW)
+
+    made = cluster.node("h1", "service", "create", "outer/late", "nginx:1.8-alpine", "--volume", "/rows", "--json")
+    inside("echo kept >/rows/row")
+    body = json.dumps({"networks": [{"name": "back", "internal": True}]})
+    cluster.node("h1", "api", "PUT", f"services/{json.loads(made)['id']}", "--data", body)
+    assert has_net_raw()
+    for _ in range(2):
+        cluster.node("h1", "container", "restart", "outer_late_1")
+        assert (has_net_raw(), inside("cat /rows/row").strip()) == (False, "kept")

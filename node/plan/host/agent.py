@@ -37,6 +37,7 @@ from node.plan.host.agent_steps import (
     must_wait,
     stop_timeout_of,
 )
+from node.plan.host.isolation import has_only_internal_networks
 from node.plan.host.logins import login_warning, pull_login
 from node.plan.host.names import is_preferred, resolv_conf_of
 from node.plan.host.secret_files import HostSecrets
@@ -192,8 +193,7 @@ def host_steps(
                 shared, is_held = sharing.get(uuid), bool(twin_wait) or slots.holds_back(row)
                 step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
                 step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
-                if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
-                    step = replace(step, login=pull_login(state, row, host))
+                step = _with_login(_unless_able_to_forge(step, row, there, state), row, state, host, actions)
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
@@ -488,6 +488,28 @@ def _next_step(
         why = f"{row.title} shares a network that has started again"
         return _restart(row, there, why)
     return _keep_running(row, there, attempt, now)
+
+
+def _with_login(
+    step: AnyAction | _Wait | None, row: Container, state: State, host: Host, actions: _Actions
+) -> AnyAction | _Wait | None:
+    """Add the registry's login to a step that contacts it, unless another step already gets that image."""
+    if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
+        return replace(step, login=pull_login(state, row, host))
+    return step
+
+
+def _unless_able_to_forge(
+    step: AnyAction | _Wait | None, row: Container, there: EngineContainer | None, state: State
+) -> AnyAction | _Wait | None:
+    """Recreate a container instead of starting it, if its service has become internal since it was created.
+
+    It still has NET_RAW, and could forge its address in the moment between its start and the binding of its port.
+    """
+    if not isinstance(step, Start | Restart) or there is None or there.drops_net_raw or row.service_id is None:
+        return step
+    is_internal = has_only_internal_networks(state, row)
+    return _stop_or_remove(row.uuid, there, f"{row.title} has become internal") if is_internal else step
 
 
 def _restart(row: Container, there: EngineContainer, why: str) -> Restart:

@@ -32,7 +32,7 @@ from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import readiness_ports
 from node.state.tables.redeploys import MAX_TEXT, active_stack
 from node.state.tables.secret_files import secrets_by_name
-from node.state.tables.services import changeable_service, check_becomes_internal, transition_service, update_service
+from node.state.tables.services import changeable_service, transition_service
 from node.state.tables.stack_secrets import drop_unused_stack_secrets
 from node.state.tables.stacks import prefix_refusals
 from node.state.tables.upgrades import has_served, upgrade_stack
@@ -114,7 +114,6 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
     if command.after not in (None, latest_number(stack)):
         raise RefusedError("Conflict", f"stack {stack.name} has a newer release: see `node stack releases`")
     _check_size(txn, stack, command)
-    _check_kept_containers(txn, command)
     before, earlier = services_of(txn, stack), stack.open_release
     stack = replace(stack, releases=tuple(_superseded_if_removed(each, before) for each in stack.releases))
     restored = next((each for each in stack.good_releases if each.number == command.restores), None)
@@ -179,13 +178,6 @@ def _check_size(txn: Txn, stack: Stack, command: c.DeployRelease) -> None:
             raise _too_large(stack, what)
 
 
-def _check_kept_containers(txn: Txn, command: c.DeployRelease) -> None:
-    replaced = {each.id for each in command.changes if isinstance(each, c.UpgradeService)}
-    for each in () if command.restores else command.changes:
-        if isinstance(each, c.UpdateService) and each.id not in replaced:
-            check_becomes_internal(txn, each)
-
-
 def _own_service(txn: Txn, stack: Stack, service_id: int) -> Service:
     row = txn.table(Service).get(service_id)
     if row is None or row.stack_id != stack.id:
@@ -196,10 +188,7 @@ def _own_service(txn: Txn, stack: Stack, service_id: int) -> Service:
 def _apply(txn: Txn, stack: Stack, changes: Sequence[c.ServiceCommand]) -> None:
     for change in changes:
         with prefix_refusals(_own_service(txn, stack, change.id).name):
-            if isinstance(change, c.UpdateService):
-                update_service(txn, change)
-            else:
-                HANDLERS[type(change)](txn, change)
+            HANDLERS[type(change)](txn, change)
 
 
 def _with_baseline(txn: Txn, stack: Stack) -> Stack:

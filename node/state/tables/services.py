@@ -44,7 +44,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
-from node.state.rules.networks import check_networks, is_internal_only
+from node.state.rules.networks import check_networks
 from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
 from node.state.rules.single_writer import check_single_writer, contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
@@ -250,26 +250,7 @@ def choose_public_ports(
     return first, tuple(msgspec.structs.replace(each, launch=other) for each, other in named_again)
 
 
-def check_becomes_internal(txn: Txn, command: UpdateService) -> None:
-    """Refuse to make a service internal while its containers keep NET_RAW, with which they can forge their way out."""
-    if not command.networks:
-        return
-    row = changeable_service(txn, command.id)
-    if is_internal_only(row) or not is_internal_only(msgspec.structs.replace(row, networks=command.networks)):
-        return
-    containers = txn.allocations.by_service.get(row.id, {}).values()
-    if any({"NET_RAW", "ALL"}.isdisjoint(each.launch.cap_drop) for each in containers):
-        advice = "deploy it as a release (`node compose up`), or first upgrade it with `cap_drop: [NET_RAW]`"
-        raise RefusedError("Conflict", f"{row.name} needs new containers to become internal: {advice}", "networks")
-
-
 @handles(UpdateService)
-def update_service_in_place(txn: Txn, command: UpdateService) -> Done:
-    """Update a service whose containers stay."""
-    check_becomes_internal(txn, command)
-    return update_service(txn, command)
-
-
 def update_service(txn: Txn, command: UpdateService) -> Done:
     """Update a service's fields. An active service whose scale changes is `updating-active` until it has converged."""
     row = changeable_service(txn, command.id)

@@ -100,17 +100,14 @@ def test_links_are_added_and_removed_by_hand(typed: Typed, served: Served) -> No
         assert [each.name for each in served.replica.state.services[1].links] == names
 
 
-def test_service_becomes_internal_only_with_containers_that_lack_net_raw(compose: Compose, served: Served) -> None:
-    write("services: {web: {image: a}, db: {image: b, cap_drop: [NET_RAW]}}")
+@pytest.mark.parametrize("flags", ["", " --upgrade"])
+def test_up_replaces_the_containers_of_a_service_that_becomes_internal(
+    compose: Compose, served: Served, flags: str
+) -> None:
+    write("services: {web: {image: a}}")
     lines(compose("up -d"))
-    ids = {row.name: f"1s{row.id}" for row in served.replica.state.services.values()}
-    update = {"networks": [{"name": "back", "internal": True}]}
-    release = {"steps": [{"serviceId": ids["web"], "action": "update", "input": update}]}
-    for path, body in ((f"services/{ids['web']}?action=update", update), ("environments/1e1?action=release", release)):
-        with pytest.raises(CliError) as caught:
-            post(served, path, body)
-        assert "needs new containers" in str(caught.value.why)
-    post(served, f"services/{ids['db']}?action=update", update)
     write("services: {web: {image: a, networks: [back]}}\nnetworks: {back: {internal: true}}")
-    lines(compose("up -d"))
-    assert {row.networks for row in served.replica.state.services.values()} == {(BACK,)}
+    lines(compose(f"up -d{flags}"))
+    state = served.replica.state
+    assert state.services[1].networks == (BACK,)
+    assert [row.create_index for row in state.containers.values() if row.desired == "running"] == [2]

@@ -19,9 +19,10 @@ from node.commands import (
     SetHostState,
     StopDrainedHost,
     UpdateRegistryCredential,
+    UpdateService,
     UpgradeService,
 )
-from node.model import Change, Container, State
+from node.model import Change, Container, ServiceNetwork, State
 from node.plan.host.agent import (
     CANNOT_PLAN,
     LEFTOVER_MS,
@@ -735,3 +736,24 @@ def test_kill_goes_beside_a_stop_and_spares_the_next_run() -> None:
     [kill] = actions(row.seen.started, note_begun(FRESH, stop))
     assert [each.timeout for each in (stop, kill) if isinstance(each, Stop)] == [86400, 0]
     assert actions(row.seen.started, note_begun(FRESH, kill)) == ()
+
+
+@pytest.mark.parametrize("drops_net_raw", [False, True])
+def test_container_with_net_raw_never_starts_once_its_service_is_internal(drops_net_raw: bool) -> None:
+    state, row = one()
+    state = done(state, UpdateService(id=1, networks=(ServiceNetwork(name="back", is_internal=True),)))
+
+    def steps(*have: EngineContainer) -> list[AnyAction]:
+        return list(plan_host(state, 1, have, FRESH, NOW, state_is_current=True).actions)
+
+    running = make(row, drops_net_raw=drops_net_raw)
+    assert steps(running) == []
+    observations = plan_host(state, 1, (running,), FRESH, NOW, state_is_current=True).observations
+    state = done(state, ReportContainers(node=state.hosts[1].node, observations=observations))
+    stopped = msgspec.structs.replace(exited(row, ran=60_000, ago=60_000), drops_net_raw=drops_net_raw)
+    assert [type(each) for each in steps(stopped)] == [Start if drops_net_raw else Remove]
+    (create,) = steps()
+    assert isinstance(create, Create)
+    assert create.spec.launch.cap_drop == ("NET_RAW",)
+    state = done(state, RestartContainer(id=1))
+    assert [type(each) for each in steps(running)] == [Restart if drops_net_raw else Stop]
