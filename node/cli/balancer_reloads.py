@@ -1,10 +1,11 @@
 """Waits until HAProxy has loaded a change on every host, so that exit code 0 means that the change is in effect."""
 
+from collections.abc import Collection
 from typing import Any
 
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
-from node.cli.output import clean
+from node.cli.output import clean, message_of
 from node.cli.session import ApiSession
 
 Json = dict[str, Any]
@@ -34,17 +35,48 @@ def wait_for_reload(session: ApiSession, balancer_id: str, *, only_routes: bool 
             raise CliError(f"the change is stored, but not in effect on {host}", clean(each["refusal"]), "correct it")
 
 
-def wait_for_domains(session: ApiSession) -> None:
-    """Wait until the environment's built-in balancer, if there is one, serves the domains as they are now."""
-    for row in session.list("lb", removed_null=""):
-        if row["builtIn"]:
-            wait_for_reload(session, row["id"], only_routes=True)
+def wait_for_domains(session: ApiSession, *, is_needed: bool = True) -> None:
+    """Wait until the environment's built-in balancer serves the domains as they are now.
+
+    If it `is_needed`, it must also come up on some host first; only one that a user has stopped is merely a warning.
+    """
+    if not session.settings.wait:
+        return
+
+    def poll() -> PollResult[Json | None]:
+        row = next((each for each in session.list("lb", removed_null="") if each["builtIn"]), None)
+        if not is_needed or (row is not None and (_is_stopped(row) or _runs_somewhere(session, row))):
+            return PollResult(row, True)
+        why = message_of(row) if row else ""
+        return PollResult(row, False, [f"waiting for the built-in balancer to start{why and ': '}{why}"])
+
+    row = follow(session, poll, "the start of the balancer", "see `node domain ls`")
+    if row is not None and not _is_stopped(row):
+        wait_for_reload(session, row["id"], only_routes=True)
+    elif is_needed:
+        session.note("warning: no domain is served until `node service start corral-domains/balancer`")
+
+
+def _is_stopped(balancer: Json) -> bool:
+    return balancer["state"] in ("inactive", "deactivating")
+
+
+def _runs_somewhere(session: ApiSession, balancer: Json) -> bool:
+    status = session.client.get(f"{session.path('lb', balancer['id'])}/status")
+    # Before `node upgrade --finish`, hosts give no verdicts.
+    return any(each["hostUp"] for each in status["configs"]) if "configs" in status else bool(status["containers"])
+
+
+def wait_for_domains_of(session: ApiSession, ids: Collection[str]) -> None:
+    """Wait until the domains of the services or stacks with these ids are served, if they have any."""
+    rows = session.list("domain") if session.settings.wait else ()
+    if any(row["serviceId"] in ids or row["environmentId"] in ids for row in rows):
+        wait_for_domains(session)
 
 
 def wait_for_stack_routes(session: ApiSession, stack_id: str) -> None:
-    """Wait until the load balancers and the domains of a stack are served as they are now."""
+    """Wait until the load balancers and the domains of a stack are served as they are now, and removed ones no more."""
     for row in session.list("lb", removed_null=""):
         if row["environmentId"] == stack_id:
             wait_for_reload(session, row["id"])
-        elif row["builtIn"] and any(each["environmentId"] == stack_id for each in session.list("domain")):
-            wait_for_reload(session, row["id"], only_routes=True)
+    wait_for_domains(session, is_needed=any(row["environmentId"] == stack_id for row in session.list("domain")))

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from node.cli.balancer_reloads import wait_for_domains
 from node.cli.client import ApiFailure
 from node.cli.compose.jobs import Job, run_jobs
 from node.cli.compose.report import Report, render_planned
@@ -99,7 +100,8 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
         if finish and launch.release_key is None:
             session.act("stack", row["id"], "finishupgrade")
             _wait(launch, names, "Finished")
-        domains = session.list("domain", environmentId=row["id"])
+        if domains := session.list("domain", environmentId=row["id"]):
+            wait_for_domains(session)
         row = session.client.get(session.path("stack", row["id"])) | {"urls": [each["url"] for each in domains]}
     except BaseException as error:
         if row or not _is_refusal(error):

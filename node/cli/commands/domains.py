@@ -281,7 +281,7 @@ def rm(session: ApiSession, domains: tuple[str, ...], yes: bool) -> None:
             path, {"domains": [each for each in session.client.get(path)["domains"] if _domain_key(each) != place]}
         )
         session.printer.one(rows[place], f"removed {place}")
-    wait_for_domains(session)
+    wait_for_domains(session, is_needed=False)
 
 
 @command.command("renew", examples=("node domain renew shop.example.com", "node domain renew wiki.internal --json"))

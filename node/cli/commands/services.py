@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from node.cli.balancer_reloads import wait_for_domains_of
 from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
 from node.cli.commands.service_links import link, unlink
@@ -229,6 +230,7 @@ def create(
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
         made = session.act("service", made["id"], "activate")
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
+    wait_for_domains_of(session, [made["id"]])
     session.printer.one(made, f"{made['id']}  {name}")
     announce_domains(session, made)
 

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import click
 
+from node.cli.balancer_reloads import wait_for_domains_of
 from node.cli.commands.launch_history import history, pick_version, versions_of
 from node.cli.commands.pulls import DONE, has_other_build, wait_for_pull
 from node.cli.completing import complete_names
@@ -189,6 +190,7 @@ def upgrade(
     wait_for(session, [replace_fields(_goal(found), auto_rollback=rollback_after is not None)])
     if session.settings.wait:
         fail_if_rolled_back(session, found)
+    wait_for_domains_of(session, [found.id])
     if finish and session.settings.wait:
         call_action(session, found, "finishupgrade")
         wait_for(session, [_goal(found)])
@@ -384,6 +386,7 @@ def run_upgrade_step(session: ApiSession, noun: str, name: str, names: Sequence[
         call_action(session, each, action, noun=noun)
     goals = (goal for each in found for goal in _goals_of(noun, each))
     wait_for(session, [replace_fields(goal, may_be_unhealthy=True) for goal in goals])
+    wait_for_domains_of(session, [each.id for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome_verb(session, done)} {each.names[0]}")
 
@@ -496,6 +499,7 @@ def rollback(
     wait_for(session, [_goal(found)])
     if session.settings.wait:
         fail_if_rolled_back(session, found)
+    wait_for_domains_of(session, [found.id])
     _print_next_steps(session, name)
     session.printer.one(found.row, f"{outcome_verb(session, 'upgraded')} {name} to version {number}")
 

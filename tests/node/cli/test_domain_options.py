@@ -140,6 +140,34 @@ def test_change_succeeds_only_once_haproxy_has_its_routes(
     assert (bool(result.code), said in result.err) == (bool(said), True)
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        "service create shop/api nginx --domain b.example",
+        "service upgrade shop/web --label a=b",
+        "service rollback shop/web",
+        "domain rm a.example",
+    ],
+)
+def test_every_way_to_change_a_domain_waits_for_haproxy(
+    typed: Typed, monkeypatch: pytest.MonkeyPatch, words: str
+) -> None:
+    typed(*WEB, "--domain", "a.example")
+    typed("service", "upgrade", "shop/web", "--label", "first=1")
+    monkeypatch.setattr(IdleBalancers, "verdict_of", lambda _, host: ConfigVerdict(host.node, 0))
+    result = typed(*words.split(), "--wait-timeout", "1")
+    assert (result.code, "waiting for HAProxy" in result.err) == (3, True)
+
+
+def test_domain_is_no_success_while_no_balancer_runs(typed: Typed) -> None:
+    typed(*WEB, "--port", "80:80", "--scale", "3")
+    result = typed("domain", "add", "shop/web", "a.example", "--wait-timeout", "1")
+    assert (result.code, "waiting for the built-in balancer to start" in result.err) == (3, True)
+    typed("service", "stop", "corral-domains/balancer")
+    result = typed("domain", "add", "shop/web", "b.example")
+    assert (result.code, "warning: no domain is served" in result.err) == (0, True)
+
+
 @pytest.mark.parametrize("words", ["service rollback shop/web", "service rollback shop/web --to 1"])
 def test_rollback_asks_before_it_drops_the_restriction_of_a_label(typed: Typed, words: str) -> None:
     router, allow = "traefik.http.routers.a", "traefik.http.middlewares.m.ipallowlist.sourcerange=192.0.2.1"
