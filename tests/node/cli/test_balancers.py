@@ -125,9 +125,9 @@ def test_https_needs_a_certificate_which_then_cannot_be_removed(
 )
 def test_mistakes_change_nothing_and_say_what_to_do(lb: Typed, words: tuple[str, ...], code: int, said: str) -> None:
     lb("create", "shop/lb", "--rule", "80=web")
-    before = shown(lb)
+    before = shown(lb) | {"status": None}  # The status has the log index, which the audit log advances.
     result = lb("update", "shop/lb", *words)
-    assert (result.code, shown(lb)) == (code, before)
+    assert (result.code, shown(lb) | {"status": None}) == (code, before)
     assert said in result.err
 
 
