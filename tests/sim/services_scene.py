@@ -14,6 +14,7 @@ from typing import Any, Literal
 from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.monitoring.plan.forecast import ForecastInputs, Scenario, forecast
 from node.capabilities.redeploys.releases import plan_release
 from node.capabilities.redeploys.rollbacks import StackView
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
@@ -364,11 +365,14 @@ class ServicesStory:
         """Each replacement serves before the old container stops."""
         machine = self._busy_machine()
         self._begin(self.scale, self.scale + 1, keeps=self.kind in STAYING)
+        foretold = self._forecast(machine, is_drain=True)
         self._ask(c.DrainHost(id=machine.id))
         if self.kind in STAYING or self.rng.random() < 0.3:
             await self._wait(self.rng.randint(0, 10))
         else:
             await self._until(lambda: not machine.engine.held(), f"h{machine.id} is not empty")
+            if not self._storm_until:
+                self._check_forecast(foretold, machine)
         self._ask(c.SetHostState(id=machine.id, state="active"))
 
     async def _drain_in_time(self) -> None:
@@ -390,6 +394,7 @@ class ServicesStory:
         self._begin(self.scale, self.scale, keeps=True, may_storm=False)
         self.world.afflict(machine, "cut off", 2)  # Ends just before the grace time does.
         await self._wait(6, harms=False)
+        foretold = self._forecast(machine)
         self.world.afflict(machine, self.rng.choice(sorted(AWAY)), PATIENCE)
         there = {row.id for row in self._units() if row.host_id == machine.id}
         if self.kind in STAYING:
@@ -401,6 +406,7 @@ class ServicesStory:
             is_urgent = 2 * len(there) >= self.scale
             self._require(waiting == (set() if is_urgent else there), f"{len(waiting)} of {len(there)} wait for a host")
             await self._until(lambda: len(self._serving(machine)) == self.scale, "containers do not move", 40)
+        self._check_forecast(foretold, machine)
         machine.trouble_until = 0
         await self._until(lambda: self._running() == self.scale, "containers run twice", 8)
         if self.kind == "balanced" and not self.service.retain_ip:
@@ -688,6 +694,20 @@ class ServicesStory:
 
     def _busy_machine(self) -> Machine:
         return self.rng.choice([each for each in self.world.machines if each.engine.held()])
+
+    def _forecast(self, machine: Machine, *, is_drain: bool = False) -> dict[str, str]:
+        """Return the host that a forecast names for each of the service's containers that are now on `machine`."""
+        state = self.world.state
+        facts = ForecastInputs(now=self.world.now, voters=[host.node for host in state.hosts.values()])
+        effects = forecast(state, self.service.environment_id, Scenario((state.hosts[machine.id],), is_drain), facts)
+        moves = {each.subject: each.to_host for each in effects if each.kind == "moves"}
+        return {row.name: moves.get(row.name, f"h{machine.id}") for row in self._units() if row.host_id == machine.id}
+
+    def _check_forecast(self, foretold: dict[str, str], machine: Machine) -> None:
+        found = {
+            row.name: f"h{row.host_id}" for row in self._units() if row.name in foretold and row.desired == "running"
+        }
+        self._require(found == foretold, f"without h{machine.id}, the forecast was {foretold}, and not {found}")
 
     def _is_even(self) -> bool:
         counts = Counter(row.host_id for row in self._units())

@@ -11,7 +11,7 @@ from playwright.sync_api import Locator, Page, expect
 from scripts.lightlib.cluster import LightCluster
 from tests.fakes.alerts import Webhook, serving
 from tests.light.problem_scenes import CRASH, SCENES, ProblemScene
-from tests.ui.conftest import NETWORK, PROJECT, address_of, findings_of
+from tests.ui.conftest import NETWORK, PROJECT, address_of, emptied, findings_of
 from tests.ui.test_access import Admin, log_in
 from tests.ui.test_services import Shop
 
@@ -169,3 +169,14 @@ def test_only_owners_are_offered_to_change_alerts(page: Page, tmp_path: Path) ->
         admin.ask("POST", f"{PROJECT}?action=setmembers", {"members": [owner, {**member, "role": "owner"}]})
         page.reload()
         expect(offered).to_have_count(3)
+
+
+def test_overview_says_which_host_must_not_be_lost(page: Page, three: LightCluster) -> None:
+    shop = Shop(emptied(three))
+    shop.add_service("web", scale=2)
+    page.goto(address_of(three.nodes[0], OVERVIEW))
+    expect(page.get_by_text("Survives the loss of any one host")).to_be_visible()
+    shop.add_service("db", scale=1, dataVolumes=["rows:/rows"])
+    page.get_by_text("Would not survive the loss of").click()
+    expect(page.get_by_text("shop_db_1 stays down with its data: rows (no backup)")).to_be_visible()
+    assert not findings_of(page)

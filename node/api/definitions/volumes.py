@@ -36,6 +36,7 @@ from node.api.derived.rows import (
     volumes_on,
 )
 from node.api.derived.volume_users import VolumeUser, copy_status, homes_by_name, users_by_name, users_of
+from node.capabilities.volumes.plan.backups import last_backups
 from node.commands import ForgetVolume
 from node.http.server.errors import ApiError
 from node.model import Container, Host, Service, State
@@ -56,13 +57,7 @@ def _on_disk(call: Call, host_id: int) -> Mapping[str, EngineVolume]:
 
 
 def _last_backups(index: Index) -> Generator[None, None, dict[tuple[int, str | None], int]]:
-    """Return when the last successful backup of each volume ended, by host id and name; with pauses."""
-    found: dict[tuple[int, str | None], int] = {}
-    for task in index.rows("volume_tasks"):
-        if task.operation == "backup" and task.finished and not task.has_failed:
-            found |= {(task.host_id, each.name): task.finished for each in task.volumes}
-        yield
-    return found
+    return (yield from last_backups(index.state))
 
 
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:

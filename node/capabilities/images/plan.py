@@ -7,13 +7,19 @@ hosts. `needed` has the references in use. `Steps[T]` is a generator that yields
 
 from collections.abc import Collection, Iterator, Mapping
 
-from node.model import Container, Host, State
+from node.model import Container, Host, ImageBuild, LaunchConfig, State
 from node.model.local_images import COPY, HostImages, LocalImage, is_local, local_reference
 from node.plan.host.disk import image_uses
 from node.plan.leader.builder import Steps
 from node.ports import EngineError
 from node.state.launch_history import versions_of
 from node.state.units import launches_of
+
+
+def needed_references(launch: LaunchConfig, build: ImageBuild | None) -> Iterator[str]:
+    """Yield the references of the local images without which a container of this version cannot be created."""
+    copy = local_reference(COPY, build.id) if build and build.id and not build.digest else None
+    return filter(None, (launch.image if is_local(launch.image) else copy, *launch.content_images))
 
 
 def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
@@ -23,8 +29,7 @@ def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[s
     """
     users: dict[str, set[str]] = {}
     for row, launch, build in image_uses(state, environment_id):
-        copy = local_reference(COPY, build.id) if build and build.id and not build.digest else None
-        for reference in filter(None, (launch.image if is_local(launch.image) else copy, *launch.content_images)):
+        for reference in needed_references(launch, build):
             user = state.services.get(row.service_id or 0, row) if isinstance(row, Container) else row
             name = user.title if isinstance(user, Container) else f"{state.stacks[user.stack_id].name}/{user.name}"
             users.setdefault(reference, set()).add(name)

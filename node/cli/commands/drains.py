@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.forecasts import fetch_forecasts, print_forecasts
 from node.cli.commands.volume_moves import (
     PLAN_COLUMNS,
     confirm_moves,
@@ -116,7 +117,12 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
 @click.command(
     "drain",
     cls=CliCommand,
-    examples=("node host drain h2", "node host drain h2 --deadline 10m", "node host drain h2 --with-data"),
+    examples=(
+        "node host drain h2",
+        "node host drain h2 --dry-run",
+        "node host drain h2 --deadline 10m",
+        "node host drain h2 --with-data",
+    ),
 )
 @click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
 @click.option(
@@ -127,7 +133,7 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
 )
 @click.option("--with-data", is_flag=True, help="First move its volumes, as `volume move` does.")
 @overwrite_option
-@click.option("--dry-run", is_flag=True, help="Only show which volumes would move.")
+@click.option("--dry-run", is_flag=True, help="Only show which containers would move; with --with-data, which volumes.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before volumes move.")
 @wait_options()
 @connection_options()
@@ -139,9 +145,11 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
     is named with the reason: containers with data on the host, those of global services, and stand-alone ones.
     With --with-data the command fails if any are left but those of global services.
     """
-    if not with_data and (how["dry_run"] or how["overwrite"]):
-        raise click.UsageError("--dry-run and --overwrite need --with-data")
+    if how["overwrite"] and not with_data:
+        raise click.UsageError("--overwrite needs --with-data")
     found = session.find_all("host", hosts)
+    if how["dry_run"] and not with_data:
+        print_forecasts(session, fetch_forecasts(session, drain=",".join(each.id for each in found)))
     moved = _move_data(session, found, **how) if with_data else []
     if how["dry_run"]:
         return

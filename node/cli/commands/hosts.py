@@ -9,6 +9,7 @@ import click
 from node.cli.commands.authority import readmit
 from node.cli.commands.clouds import create, describe_machine_removal, keys, offers, remove_machine, wait_for_machines
 from node.cli.commands.drains import drain
+from node.cli.commands.forecasts import simulate_failure
 from node.cli.completing import complete_names
 from node.cli.confirming import check_data_loss, lose_data_option
 from node.cli.errors import CliError
@@ -231,6 +232,7 @@ def deactivate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 
 
 command.add_command(drain)
+command.add_command(simulate_failure)
 command.add_command(readmit)
 command.add_command(create)
 command.add_command(offers)

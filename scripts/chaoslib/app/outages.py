@@ -3,23 +3,26 @@
 One thread causes all faults, so at most one host is faulty at a time.
 """
 
+import json
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
 
+from node.cli.errors import HAS_PROBLEMS
 from scripts.chaoslib.app.operations import Operator
 from scripts.chaoslib.app.rules import ReplacedHost
 from scripts.chaoslib.app.terminal import Terminal, advised_commands
 from scripts.chaoslib.app.world import VOLUMES, ShopWorld
-from scripts.demolib.cluster import eventually
+from scripts.demolib.cluster import NotSoError, eventually
 from scripts.lablib import s3
 
 FENCE_TIMEOUT = 45.0
 """Seconds after its return within which a replaced host must have stopped its containers."""
 RETURN_TIMEOUT = 120.0
+MOVE_TIMEOUT = 90.0
 
 
 @dataclass(slots=True, eq=False)
@@ -33,7 +36,11 @@ class Outages:
     def operations(self) -> dict[str, tuple[float, Callable[[Random], None]]]:
         """Return each fault by its name, with its relative frequency."""
         passing = {name: (2.0, partial(self._passing_fault, name)) for name in self._host_faults()}
-        return {**passing, "silent backup server": (1.5, self._silence_backup_server), "rescue": (3, self._lose_host)}
+        return passing | {
+            "silent backup server": (1.5, self._silence_backup_server),
+            "rescue": (3, self._lose_host),
+            "forecast": (2, self._test_forecast),
+        }
 
     def _host_faults(self) -> dict[str, Callable[[str], None]]:
         lab = self.world.lab
@@ -83,6 +90,29 @@ class Outages:
         with self._fault(name, host):
             self.operator.pause(rng.choice((1, 5, 15, 40)))
             self._repair(host)
+
+    def _test_forecast(self, rng: Random) -> None:
+        """Take a host's power, and compare what moves with what `host simulate-failure` has foretold."""
+        host = self._pick_host(rng, 0.4)
+        result = self.terminal.run(f"host simulate-failure {host} --json")
+        if result.status not in (0, HAS_PROBLEMS):
+            return
+        (forecast,) = json.loads(result.output[result.output.index("[\n") :])
+        foretold = {each["subject"] for each in forecast["effects"] if each["kind"] == "moves"}
+        there = self._running_on([host])
+        with self._fault("power loss", host):
+            with suppress(NotSoError):
+                eventually(lambda: self._agent_state(host) != "active", f"{host} is seen to be down")
+                eventually(lambda: foretold <= self._running_on(self.world.healthy), "they move", timeout=MOVE_TIMEOUT)
+            moved = (there | foretold) & self._running_on(self.world.healthy)
+            if not self.operator.overlaps(result, ["deploy", "scale", "move", "drain", "restore"]):
+                self.terminal.note(f"moved off {host}: {sorted(moved)}")
+                if moved != foretold:
+                    self.terminal.report(f"{sorted(moved)} moved off {host}, but {sorted(foretold)} were foretold")
+            self._repair(host)
+
+    def _running_on(self, hosts: Collection[str]) -> set[str]:
+        return {each.name for each in self.world.running(None, hosts)}
 
     def _silence_backup_server(self, rng: Random) -> None:
         self.terminal.note("FAULT: the backup server is silent")

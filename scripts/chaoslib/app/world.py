@@ -40,6 +40,7 @@ class RunningContainer:
     service: str
     release: int
     """The number of the release that its image was built from; 0 for the database."""
+    name: str
 
 
 class ShopWorld:
@@ -114,7 +115,8 @@ class ShopWorld:
                 for row in answer.body if answer.status == 200 else ():
                     stack, _, name = row["Labels"].get("io.rancher.stack_service.name", "").partition("/")
                     if stack == "shop" and service in (None, name):
-                        found.append(RunningContainer(host, row["Id"], name, int(row["Labels"].get("release", 0))))
+                        release, title = row["Labels"].get("release", 0), row["Labels"]["io.rancher.container.name"]
+                        found.append(RunningContainer(host, row["Id"], name, int(release), title))
         return found
 
     def rows(self, kind: str) -> list[Json]:

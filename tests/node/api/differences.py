@@ -41,6 +41,7 @@ DIFFERENCES = (
     ),
     (r"type swarmRecovery|project actions extra (planswarmrecovery|recoverswarm)", "Rancher 1.0's Swarm had no quorum"),
     (r"type problem|\w+ links extra problems", "all that is wrong now, as one list"),
+    (r"type forecast(Effect)?|\w+ links extra forecasts", "what the loss or drain of hosts would cause"),
     (r"type changeMemberInput|project actions extra changemember", "changes one member; setmembers replaces them all"),
     (r"\w+ field missing (data|removeTime)", "internals of Rancher's database"),
     (

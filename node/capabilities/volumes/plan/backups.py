@@ -101,6 +101,16 @@ def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
     return list(found.values())
 
 
+def last_backups(state: State) -> Steps[dict[tuple[int, str | None], int]]:
+    """Return when the last successful backup of each volume ended, by host id and the volume's name."""
+    found: dict[tuple[int, str | None], int] = {}
+    for task in sorted(state.volume_tasks.values(), key=lambda each: each.id):
+        if task.operation == "backup" and task.finished and not task.has_failed:
+            found |= {(task.host_id, each.name): task.finished for each in task.volumes}
+        yield
+    return found
+
+
 def uses_any(row: Container, names: Iterable[str]) -> bool:
     """Return whether a container mounts any of the volumes or folders `names`, or a parent or subfolder of them."""
     sources = (*sources_of(row.launch), *row.anonymous_volumes.values())

@@ -926,6 +926,23 @@ export interface ExternalService extends Resource {
   readonly uuid: string | null;
 }
 
+export interface Forecast extends Resource {
+  readonly count: number;
+  readonly drained: boolean;
+  readonly effects: readonly ForecastEffect[];
+  readonly hostNames: readonly string[];
+  readonly outages: number;
+}
+
+export interface ForecastEffect extends Resource {
+  readonly advice: string | null;
+  readonly kind: "quorum" | "domain" | "data" | "image" | "no-room" | "stays" | "moves";
+  readonly outage: boolean;
+  readonly subject: string;
+  readonly toHost: string | null;
+  readonly what: string;
+}
+
 export interface Githubconfig extends Resource {
   readonly accessMode: "restricted" | "unrestricted";
   readonly allowedIdentities: readonly Identity[] | null;

@@ -16,6 +16,7 @@ import { formatAgo, formatBytes, formatNumber, formatTime, speak } from "../../w
 import { FirstSteps } from "../environments/help.tsx";
 import { DomainLink } from "../services/service-domains.tsx";
 import { NoticeList, ProblemList } from "./problem-list.tsx";
+import { Resilience } from "./resilience.tsx";
 
 const words = speak(
   {
@@ -87,6 +88,7 @@ export default function Overview() {
       <div class="overview">
         {(!isNew || hosts.length > 0 || problems.value.length > 0) && <ProblemList />}
         <NoticeList />
+        {isLoaded && hasWork && !tab && <Resilience hosts={hosts} />}
         {isNew && <FirstSteps />}
         {isLoaded && hasWork && <Totals hosts={hosts} isCattle={!tab} />}
         {isLoaded && (hasWork || hosts.length > 0) && (
