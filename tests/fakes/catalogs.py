@@ -2,6 +2,7 @@
 
 import base64
 import os
+import ssl
 import subprocess
 import threading
 from collections.abc import Iterator, Mapping
@@ -79,11 +80,14 @@ class GitRepository:
             yield f"git://{address}/shop"
 
     @contextmanager
-    def http(self) -> Iterator[str]:
+    def http(self, tls: ssl.SSLContext | None = None) -> Iterator[str]:
         """Serve it with `git http-backend` to USER, and yield its URL; `/moved` redirects to it."""
         handler = type("Handler", (_GitBackend,), {"root": self.root})
-        with _serving(ThreadingHTTPServer(("127.0.0.1", 0), handler)) as address:
-            yield f"http://{address}/shop"
+        server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        with _serving(server) as address:
+            yield f"{'https' if tls else 'http'}://{address}/shop"
 
 
 class _GitBackend(BaseHTTPRequestHandler):
@@ -108,7 +112,8 @@ class _GitBackend(BaseHTTPRequestHandler):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             answer = subprocess.run(["git", "http-backend"], input=body, env=variables, capture_output=True).stdout
         status = answer[8:].partition(b"\r\n")[0] if answer.startswith(b"Status: ") else b"200 OK"
-        self.wfile.write(b"HTTP/1.0 " + status + b"\r\n" + answer)
+        length = len(answer.partition(b"\r\n\r\n")[2])
+        self.wfile.write(b"HTTP/1.0 %s\r\nContent-Length: %d\r\n%s" % (status, length, answer))
 
     def do_POST(self) -> None:
         self.do_GET()

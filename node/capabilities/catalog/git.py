@@ -1,34 +1,39 @@
 """Subprocess that fetches one catalog with git and writes its archive: a FetchJob on stdin, a FetchResult on stdout.
 
 The fetch is bare and shallow. Git runs unprivileged, without the host's configuration, and gets the credentials in its
-environment. All its output goes to files, whose size the kernel limits.
+environment. All its output goes to files, whose size the kernel limits. The process that deploys a stack's branch
+(node.cli.git_deploy) uses the class `Git` too.
 """
 
 import base64
 import os
 import re
 import resource
+import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
 from typing import IO
 from urllib.parse import urlsplit
 
 import msgspec
 
-from node.capabilities.catalog.job import FetchJob, FetchResult
-from node.http.ssrf import is_cloud_metadata, resolve_checked
+from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
+from node.http.ssrf import is_cloud_metadata, is_internal, resolve_checked
 
 USER = 65533
 """The uid that git runs as. It belongs to no account, so no other process can read git's environment."""
+SSH_USER = 65534
+"""The uid of `nobody`, as which git runs for SSH URLs: ssh refuses a uid without an account."""
 MAX_MEMORY = 2 << 30
 """The address space limit of this process and of each git process, in bytes."""
 LISTED_BYTES = 512
 """Average bytes allowed per file in the output of `git ls-tree`."""
-_INHERITED = ("PATH", "https_proxy", "http_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY")
+_INHERITED = ("PATH", "https_proxy", "http_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY", "GIT_SSL_CAINFO")
 _CONFIG = {
     "http.followRedirects": "false",
     "fetch.fsckObjects": "true",
@@ -37,7 +42,15 @@ _CONFIG = {
     "gc.auto": "0",
     "maintenance.auto": "false",
 }
+_SSH_OPTIONS = (
+    "BatchMode=yes", "IdentitiesOnly=yes", "IdentityFile=key", "StrictHostKeyChecking=accept-new", "UpdateHostKeys=no",
+    "UserKnownHostsFile=known_hosts", "GlobalKnownHostsFile=/dev/null", "HostKeyAlias=server", "CheckHostIP=no",
+    "LogLevel=ERROR",
+)  # fmt: skip
+"""The options of ssh. Its files are in git's working directory."""
 _ADVICE = (
+    (r"Permission denied \(", "give the deploy key read access to the repository"),
+    (r"Host key verification", "the server has another host key: if that is right, use --forget-host-key"),
     (r"could not read Username|Authentication failed|error: 40[13]", "check the URL, the user name and the password"),
     (r"error: 30\d", "the server redirects: give the URL that it leads to, which may end with .git"),
     (r"not found|not exported|not valid: is this", "there is no repository: check the URL"),
@@ -57,10 +70,51 @@ class Git:
 
     def __init__(self, job: FetchJob, folder: Path) -> None:
         self._job, self._folder = job, folder
-        self._config = _CONFIG | _pin_addresses(job.url)
-        self._user = USER if os.geteuid() == 0 else None
+        self._ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
+        for program, package in (("git", "git"), *([("ssh", "openssh-client")] if job.ssh_key else [])):
+            if shutil.which(program) is None:
+                raise GitError(f"the leader has no {program}: `apt-get install {package}` on all hosts")
+        self._config = _CONFIG | _pin_addresses(job)
+        self._user = None if os.geteuid() != 0 else SSH_USER if job.ssh_key else USER
+        if job.ssh_key:
+            for name, text in (("key", job.ssh_key), ("known_hosts", job.host_key and f"server {job.host_key}\n")):
+                (folder / name).touch(0o600)
+                (folder / name).write_text(text)
+                self._hand_over(folder / name)
+        self._hand_over(folder)
+
+    def _hand_over(self, path: Path) -> None:
         if self._user is not None:
-            os.chown(folder, USER, USER)
+            os.chown(path, self._user, self._user)
+
+    def make_folder(self, path: Path) -> None:
+        """Create a folder in which git may write."""
+        path.mkdir()
+        self._hand_over(path)
+
+    def read_host_key(self) -> str:
+        """Return the key that the SSH server has shown, as `TYPE BASE64`; empty for other URLs."""
+        return " ".join((self._folder / "known_hosts").read_text().split()[1:3]) if self._job.ssh_key else ""
+
+    def find_head(self) -> str:
+        """Create the bare repository, and ask the server for the id of the branch's head. Raises GitError."""
+        job = self._job
+        self.run("init", "--quiet", "--bare", "--template=")
+        listed = self.run("ls-remote", "--", job.url, self._ref, timeout=job.limits.answer_timeout)
+        lines = listed.decode(errors="replace").splitlines()
+        latest = next((line.split()[0] for line in lines if line.endswith(f"\t{self._ref}")), None)
+        if latest is None:
+            raise GitError(
+                f"the repository has no {f'branch {job.branch}' if job.branch else 'default branch: name one'}"
+            )
+        return latest
+
+    def fetch_head(self) -> str:
+        """Download the branch's head, which may have moved since `find_head`, and return its id. Raises GitError."""
+        self.run(
+            "fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", self._job.url, self._ref
+        )
+        return self.run("rev-parse", "--verify", "FETCH_HEAD^{commit}").decode().strip()
 
     def run(self, *words: str, stdin: bytes = b"", most_bytes: int = 1 << 20, timeout: float | None = None) -> bytes:
         """Run git with the arguments `words`, and return its stdout.
@@ -111,7 +165,7 @@ class Git:
             "GIT_CONFIG_COUNT": str(len(config)),
             "GIT_CONFIG_NOSYSTEM": "1",
             "GIT_CONFIG_GLOBAL": os.devnull,
-            "GIT_ALLOW_PROTOCOL": "https:http:git",
+            "GIT_ALLOW_PROTOCOL": "ssh" if self._job.ssh_key else "https:http:git",
             "GIT_TERMINAL_PROMPT": "0",
             "GIT_DIR": str(self._folder / "bare"),
         }
@@ -121,6 +175,7 @@ class Git:
         stderr.seek(max(0, stderr.seek(0, os.SEEK_END) - 4096))
         errors = stderr.read().decode(errors="replace")
         lines = [each.removeprefix("fatal: ") for each in errors.splitlines() if each.strip()]
+        lines = lines[:-3] if self._job.ssh_key and "Please make sure" in errors else lines  # They hide ssh's message.
         message = re.sub(r" after \d+ ms|unable to access '\S+': ", "", "; ".join(lines[-3:]))
         message = re.sub(r"could not read Username.*", "the server wants a valid login", message)
         # A server may echo it; shorter ones could match ordinary words.
@@ -136,39 +191,50 @@ def fetch(job: FetchJob, git: Git) -> FetchResult:
 
     If the branch is still at the commit `job.known`, write nothing and return an empty result.
     """
-    ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
-    git.run("init", "--quiet", "--bare", "--template=")
-    listed = git.run("ls-remote", "--", job.url, ref, timeout=job.limits.answer_timeout).decode(errors="replace")
-    latest = next((line.split()[0] for line in listed.splitlines() if line.endswith(f"\t{ref}")), None)
-    if latest is None:
-        raise GitError(f"the repository has no {f'branch {job.branch}' if job.branch else 'default branch: name one'}")
-    if latest == job.known:
+    if git.find_head() == job.known:
         return FetchResult()
     # Most runs end above, and need not load the readers.
     from node.capabilities.catalog.archive import write_archive
     from node.peers.file_transfer import file_digest
 
-    git.run("fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", job.url, ref)
-    commit, path = git.run("rev-parse", "--verify", "FETCH_HEAD^{commit}").decode().strip(), Path(job.path)
+    commit, path = git.fetch_head(), Path(job.path)
     templates = write_archive(path, commit, _read_files(job, git, commit))
     return FetchResult(commit=commit, digest=file_digest(path), size=path.stat().st_size, templates=templates)
 
 
-def _pin_addresses(url: str) -> dict[str, str]:
+def _pin_addresses(job: FetchJob) -> dict[str, str]:
     """Check the server's addresses, and return the configuration that makes git connect to them.
 
     Git before 2.37 and git:// resolve the name again, so one blocked address is enough to raise GitError.
     """
     try:
-        parts = urlsplit(url)
+        parts = urlsplit(job.url if "://" in job.url else f"ssh://{job.url.replace(':', '/', 1)}")
         host = parts.hostname or ""
         allowed, blocked = resolve_checked(host, is_cloud_metadata)
         if blocked:
-            raise GitError(f"{blocked[0]} is a link-local or cloud metadata address, from which no catalog is fetched")
+            raise GitError(f"{blocked[0]} is a link-local or cloud metadata address, from which nothing is fetched")
         port = parts.port or (443 if parts.scheme == "https" else 80)
-    except (OSError, ValueError):  # Git reports the error itself, or a proxy knows the name.
-        return {}
+    except (OSError, ValueError):
+        if job.closed_networks is not None or job.ssh_key:
+            raise GitError("check the name of the server") from None
+        return {}  # Git reports the error itself, or a proxy knows the name.
+    if job.closed_networks is not None:
+        allowed = _open_to_members(parts.scheme, allowed, job.closed_networks)
+    if job.ssh_key:
+        # A shell runs this command. It has only constants and an address from the resolver.
+        options = (*_SSH_OPTIONS, f"HostName={min(allowed, key=lambda each: ':' in each)}")
+        return {"core.sshCommand": "ssh -F /dev/null " + " ".join(f"-o {each}" for each in options)}
     return {} if ":" in host else {"http.curloptResolve": f"{host}:{port}:{','.join(allowed)}"}
+
+
+def _open_to_members(scheme: str, addresses: list[str], closed_networks: list[str]) -> list[str]:
+    """Return the addresses that pass the SSRF guard. Raises GitError if any other is not a global IPv6 address."""
+    if scheme == "git":
+        raise GitError("only administrators can use git://, since its address cannot be pinned: use https://")
+    allowed = [each for each in addresses if not is_internal(each, closed_networks)]
+    if not allowed or any(":" not in each or not ip_address(each).is_global for each in {*addresses} - {*allowed}):
+        raise GitError("only administrators can use the hosts' own, containers' and IPv6-only addresses")
+    return allowed
 
 
 def _read_files(job: FetchJob, git: Git, commit: str) -> dict[str, bytes]:
@@ -197,9 +263,9 @@ def _give_up(number: int, frame: object) -> None:
     raise SystemExit("fetching and reading the repository takes too long")
 
 
-def main() -> None:
-    job = msgspec.json.decode(sys.stdin.buffer.read(), type=FetchJob)
-    for limit, most in ((resource.RLIMIT_FSIZE, job.limits.download_bytes), (resource.RLIMIT_AS, MAX_MEMORY)):
+def limit_process(limits: FetchLimits) -> None:
+    """Limit the files, memory and priority of this process and its children; raise SystemExit after the timeout."""
+    for limit, most in ((resource.RLIMIT_FSIZE, limits.download_bytes), (resource.RLIMIT_AS, MAX_MEMORY)):
         resource.setrlimit(limit, (most, most))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     os.nice(10)
@@ -207,7 +273,12 @@ def main() -> None:
         Path("/proc/self/oom_score_adj").write_text("500")
     for number in (signal.SIGALRM, signal.SIGTERM):
         signal.signal(number, _give_up)
-    signal.setitimer(signal.ITIMER_REAL, job.limits.timeout)
+    signal.setitimer(signal.ITIMER_REAL, limits.timeout)
+
+
+def main() -> None:
+    job = msgspec.json.decode(sys.stdin.buffer.read(), type=FetchJob)
+    limit_process(job.limits)
     try:
         # Git's user cannot enter the data folder, and /tmp may be in memory.
         with tempfile.TemporaryDirectory(prefix="corral-git-", dir="/var/tmp") as folder:

@@ -1,4 +1,4 @@
-"""Messages between the daemon and the subprocess that fetches a catalog (node.capabilities.catalog.git)."""
+"""Messages between the daemon and the subprocess that fetches a repository (node.capabilities.catalog.git)."""
 
 import msgspec
 
@@ -22,14 +22,23 @@ class FetchLimits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FetchJob(msgspec.Struct, frozen=True, kw_only=True):
-    """A request to fetch a branch of the git repository at `url`, and write its templates to a zip file at `path`."""
+    """A request to fetch a branch of the git repository at `url`."""
 
     url: str
-    path: str
+    path: str = ""
+    """For a catalog, the zip file to which its templates are written."""
     branch: str = ""
     """Empty for the repository's default branch."""
     login: str = ""
     """`user:password`; empty for anonymous access."""
+    ssh_key: str = ""
+    """The private key for an SSH URL. Without one, such URLs are refused."""
+    host_key: str = ""
+    """The SSH server's public key; if empty, any is accepted."""
+    closed_networks: list[str] | None = None
+    """The cluster's networks, if the URL is not an administrator's; it must then pass the SSRF guard."""
+    only_id: bool = False
+    """For a stack's branch, whether to find the id of its head and download nothing."""
     known: str = ""
     """The commit of the previous fetch, if any. If the branch still points to it, no archive is written."""
     limits: FetchLimits = FetchLimits()
