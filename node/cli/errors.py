@@ -70,6 +70,10 @@ class NoNode(CliError):
     """The local Corral daemon (the node) is not running: nothing listens on its Unix socket."""
 
 
+class NotConfirmed(CliError):
+    """A question needs an answer, and there is no terminal to ask on."""
+
+
 class NotConverged(CliError):
     """The cluster accepted the change, but it was not complete in time."""
 

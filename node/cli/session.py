@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 import click
 
 from node.cli import contexts
-from node.cli.errors import CliError, say
+from node.cli.errors import CliError, NotConfirmed, say
 from node.cli.fields import parse_filters
 from node.cli.names import (
     REMOVED_STATES,
@@ -267,7 +267,7 @@ class ApiSession:
         if yes:
             return
         if not sys.stdin.isatty():
-            raise CliError(f"not confirmed: {question}", "there is no terminal to ask on", "use --yes")
+            raise NotConfirmed(f"not confirmed: {question}", "there is no terminal to ask on", "use --yes")
         if not click.confirm(question, err=True):
             raise CliError("nothing was done")
 

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from node.cli.compose.report import Report
 from node.cli.errors import CliError
@@ -33,6 +33,8 @@ class FileOptions:
     verbose: bool
     trust_stack_variables: bool
     """Whether --trust-stack-variables was given, which turns `check_stack_variables` off."""
+    variables: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
+    """The interpolation variables of the highest precedence."""
 
     def command(self, *words: str) -> str:
         """Return a shell-quoted `node compose` command line for the same files and stack, ending in `words`."""
@@ -61,7 +63,7 @@ def load_project(
     the project as deployed in the cluster: `stack_variables` takes its name and returns the interpolation variables
     stored with it, and `stack_volumes` returns the named volumes that it uses.
     """
-    paths, env_files = _choose_files(options, report)
+    paths, env_files = choose_files(options, report)
     folder = os.path.dirname(paths[0]) if os.path.isfile(paths[0]) and not paths[0].startswith("/dev/") else ""
     rancher = options.rancher_file or os.path.join(folder, RANCHER_FILE)
     rancher += ".tpl" if not options.rancher_file and os.path.exists(f"{rancher}.tpl") else ""
@@ -74,7 +76,7 @@ def load_project(
         name=options.project_name,
         folder=os.path.abspath(folder),
         read_file=read_file,
-        variables=os.environ,
+        variables=options.variables,
         env_files=[os.path.abspath(path) for path in env_files],
         stack_variables=stack_variables,
         stack_volumes=stack_volumes,
@@ -107,7 +109,7 @@ def check_stack_variables(options: FileOptions, project: Project) -> None:
         )
 
 
-def _choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], Sequence[str]]:
+def choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], Sequence[str]]:
     """Return the compose files and the env files. A `.env` that sets COMPOSE_FILE applies wherever those files are."""
     if options.files:
         return options.files, options.env_files
@@ -116,11 +118,13 @@ def _choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], 
     # Only regular files, since a pipe can be read once.  The reader of the project reports errors, with their place.
     for path in filter(os.path.isfile, env_files):
         with suppress(OSError, ComposeError, VariableError):
-            variables |= parse_env_file(decode(read_file(path), path), variables | os.environ, lambda name: None)
-    variables |= os.environ
+            variables |= parse_env_file(
+                decode(read_file(path), path), {**variables, **options.variables}, lambda name: None
+            )
+    variables |= options.variables
     named = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
     paths = [each for each in named if each] or _find_default_files(report)
-    return paths, options.env_files if "COMPOSE_FILE" in os.environ else env_files
+    return paths, options.env_files if "COMPOSE_FILE" in options.variables else env_files
 
 
 def _find_default_files(report: Report) -> list[str]:
