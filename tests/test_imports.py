@@ -63,6 +63,7 @@ HOMES = {
         "node/capabilities/domains/acme/keys.py",
         "node/auth/client_certificates.py",
         "node/auth/totp.py",
+        "node/capabilities/git_deploys/ssh_keys.py",
         "node/capabilities/orchestrators/kubernetes/pki.py",
     ),
     "acme": ("node/capabilities/domains/acme/client.py",),

@@ -28,6 +28,7 @@ from node.assembly.membership import MembershipParts
 from node.assembly.monitoring import MonitoringParts
 from node.auth.providers.confirmations import AccountConfirmer
 from node.capabilities.domains.certifier import DomainCertifier
+from node.capabilities.git_deploys.deployer import GitDeployer
 from node.capabilities.images.puller import ImagePuller
 from node.capabilities.keys.ca_rotator import CaRotator
 from node.capabilities.keys.key_rotator import KeyRotator
@@ -85,6 +86,7 @@ class Node:
         self.operations: NodeOperations = self._make_operations()
         """The API actions on this node itself: diagnostics, leadership transfer, recovery and leaving."""
         self._context: NodeContext = self._make_context()
+        self._git_deployer = self._make_git_deployer(options)
         self.parts: Parts = Parts(self._list_parts(), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -150,6 +152,7 @@ class Node:
             *(each.part for each in (data.backups, data.restored)),
             *(each.part for each in (monitoring.lookups, membership.join_secrets, self._comparer)),
             self._integrations.catalogs.part,
+            self._git_deployer.part,
             AccountConfirmer(me, consensus, self._integrations.providers, adapters.now_ms).part,
             self._integrations.machines.part,
             monitoring.alerts.part,
@@ -201,6 +204,12 @@ class Node:
             rng=self._base.adapters.rng,
             wanted_voters=options.voters,
         )
+
+    def _make_git_deployer(self, options: Options) -> GitDeployer:
+        base, consensus = self._base, self.consensus
+        url = f"http://{'127.0.0.1' if options.bind == '0.0.0.0' else options.bind}:{base.identity.current.api_port}"
+        secrets, now_ms = self._integrations.secrets, base.adapters.now_ms
+        return GitDeployer(consensus, lambda: consensus.leads_currently, secrets, base.keys.lasting, url, now_ms)
 
     def _make_operations(self) -> NodeOperations:
         host = self._host

@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 from node.auth.container_keys import authenticate_container, key_holder
+from node.auth.deployment_keys import ACCESS_KEY, authenticate_deployment, deploying_source
 from node.auth.keys import SALT_BYTES, hash_certificate, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
-from node.model import Account, ApiKey, AuthType, Confinement, Container, Issuer, MemberRole, State
+from node.model import Account, ApiKey, AuthType, Confinement, Container, GitSource, Issuer, MemberRole, State
 from node.state.confinement import allows_host_privileges
 from node.state.site_access import has_site_access
 from node.state.tables.members import find_account, roles_in, strongest
@@ -67,18 +68,23 @@ class Caller:
     """The container whose API key was presented."""
     stack_id: int | None = None
     """The only stack that a caller of the kind `environment` may change; None if it has no such limit."""
+    deployment: tuple[int, int] | None = None
+    """The stack id and the number of the git deployment whose API key was presented."""
 
     @property
     def is_unproven(self) -> bool:
         """Whether the caller counts as an administrator only because access control is off."""
-        return self.kind == "admin" and not self.is_local and self.key_id is None and self.account_id is None
+        has_credentials = self.is_local or any(
+            each is not None for each in (self.key_id, self.account_id, self.deployment)
+        )
+        return self.kind == "admin" and not has_credentials
 
     @property
     def auth_type(self) -> AuthType:
         """The authentication method, as the audit log names it."""
         if self.session is not None:
             return "TokenAuth"
-        return "AdminAuth" if self.key_id is None and self.container_id is None else "BasicAuth"
+        return "AdminAuth" if self.key_id is None and self.container_id is None and not self.deployment else "BasicAuth"
 
 
 ANONYMOUS = Caller("anonymous")
@@ -117,6 +123,8 @@ def reauthenticate(caller: Caller, state: State, now_ms: int) -> Caller:
         )
     if caller.container_id is not None:
         return _container_caller(key_holder(state, caller.container_id), state) or ANONYMOUS
+    if caller.deployment is not None:
+        return _deployment_caller(deploying_source(state, *caller.deployment), state, now_ms)
     if caller.key_id is not None:
         return key_caller(state.api_keys.get(caller.key_id), state, now_ms) or ANONYMOUS
     return caller if state.cluster.open_access else ANONYMOUS
@@ -178,8 +186,7 @@ def _verify_credentials(
         if pair is None:
             return None
         if not pair[0].startswith(BEARER_USER):
-            holder = key_caller(_verify_api_key(pair, state), state, now_ms)
-            return holder or _container_caller(authenticate_container(*pair, state, lasting), state)
+            return _pair_caller(pair, state, now_ms, lasting)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
     elif credentials.certificate is not None:
         stored = hash_certificate(credentials.certificate)
@@ -192,6 +199,29 @@ def _verify_credentials(
     session = read_session(keys, token, cluster_id=state.cluster.id, now_ms=now_ms)
     account = None if session is None else account_of(session, state)
     return None if account is None else _account_caller(account, state, now_ms, session=session, project=project)
+
+
+def _pair_caller(pair: tuple[str, str], state: State, now_ms: int, lasting: bytes) -> Caller | None:
+    """Return the caller that holds a stored or a derived API key."""
+    if ACCESS_KEY.fullmatch(pair[0]):  # Such a key ends even if access control is off.
+        return _deployment_caller(authenticate_deployment(*pair, state, lasting), state, now_ms)
+    holder = key_caller(_verify_api_key(pair, state), state, now_ms)
+    return holder or _container_caller(authenticate_container(*pair, state, lasting), state)
+
+
+def _deployment_caller(source: GitSource | None, state: State, now_ms: int) -> Caller:
+    """Return the caller for the open deployment of a source: a member's key for one stack, while the issuer is one.
+
+    With privileges on hosts it is an administrator, since root on a host can become one anyway.
+    """
+    if source is None:
+        return ANONYMOUS
+    issuer, deployment = authenticate_issuer(source.issuer, state, now_ms), (source.id, source.deployments[-1].number)
+    if source.has_host_privileges and issuer.kind == "admin":
+        return Caller("admin", deployment=deployment)
+    if effective_role(issuer, state, source.scope) not in ("owner", "member"):
+        return ANONYMOUS
+    return Caller("environment", source.scope, role="member", stack_id=source.id, deployment=deployment)
 
 
 def _account_caller(account: Account, state: State, now_ms: int, **more: object) -> Caller | None:

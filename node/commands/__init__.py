@@ -23,6 +23,7 @@ from node.commands.containers import *
 from node.commands.control_plane import *
 from node.commands.domain_certificates import *
 from node.commands.environments import *
+from node.commands.git_sources import *
 from node.commands.hosts import *
 from node.commands.key_rotations import *
 from node.commands.login_providers import *

@@ -28,6 +28,8 @@ class DeployRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     key: str
     """An identifier by which the requester finds the release again."""
     commit: str = ""
+    commit_author: str = ""
+    commit_subject: str = ""
     changes: tuple[ServiceCommand, ...] = ()
     upgrade: UpgradeStack | None = None
     """An upgrade to new compose files, which is applied before `changes`."""

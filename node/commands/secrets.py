@@ -16,7 +16,7 @@ from node.model.features import Since
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
     "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts", "machines",
-    "control_planes", "alert_receivers", "dns_providers",
+    "control_planes", "alert_receivers", "dns_providers", "git_sources",
 ]  # fmt: skip
 """The names of the state's tables whose rows hold a sealed secret."""
 
@@ -170,7 +170,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The re-encrypted secret for the row `id` of `table`. Ignored if the row no longer holds `before`."""
 
-    table: Annotated[SecretTable, Since(5, ("dns_providers",))]
+    table: Annotated[SecretTable, Since(5, ("dns_providers", "git_sources"))]
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -13,6 +13,7 @@ from node.model.control_plane import *
 from node.model.domain_certificates import *
 from node.model.drain import *
 from node.model.environments import *
+from node.model.git_sources import *
 from node.model.health import *
 from node.model.history import *
 from node.model.hosts import *

@@ -35,6 +35,8 @@ class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """Whether the caller has only the rights of the role `restricted`."""
     confinement: Annotated[Confinement | None, Since(5)] = None
     """The caller's limits; None if it may have privileges on hosts."""
+    is_forced: Annotated[bool, Since(5)] = False
+    """Whether a stack that follows a branch deploys its head even if that was tried last, or the stack is stopped."""
 
 
 RedeployStatus = Literal["upgrading", "upgraded", "unchanged", "stopped", "failed"]

@@ -62,6 +62,9 @@ class Release(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields=
     """When `state` last changed or `ready` last grew."""
     commit: str = ""
     """The git commit of the project's folder, if it has one."""
+    commit_author: str = ""
+    """Known only for a deployment from a git source, as is `commit_subject`."""
+    commit_subject: str = ""
     services: tuple[ReleasedService, ...] = ()
     """All services that are meant to run, whether or not the release changes them."""
     files: StackFiles
@@ -107,6 +110,11 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     """A requested redeploy that has not begun yet."""
     releases: Annotated[tuple[Release, ...], Since(5)] = ()
     """The latest releases, oldest first.  Only the last one can be open."""
+
+    @property
+    def running_redeploy(self) -> Redeploy | None:
+        """The redeploy that has begun and not ended, if any."""
+        return self.redeploy if self.redeploy is not None and self.redeploy.ended is None else None
 
     @property
     def open_release(self) -> Release | None:

@@ -21,6 +21,7 @@ from node.model.control_plane import ControlPlane
 from node.model.domain_certificates import DnsProvider, DomainCertificate, DomainIssuer
 from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
 from node.model.features import Since
+from node.model.git_sources import GitSource
 from node.model.history import History
 from node.model.hosts import Host
 from node.model.login_providers import ExternalAccount, LoginProvider
@@ -78,6 +79,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     alert_receivers: dict[int, AlertReceiver] = {}
     alert_silences: dict[int, AlertSilence] = {}
     dns_providers: Annotated[dict[int, DnsProvider], Since(5)] = {}
+    git_sources: Annotated[dict[int, GitSource], Since(5)] = {}
+    """By the id of their stack."""
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -138,6 +141,7 @@ Table = Literal[
     "alert_receivers",
     "alert_silences",
     "dns_providers",
+    "git_sources",
 ]
 
 

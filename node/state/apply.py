@@ -41,6 +41,7 @@ from node.state.tables import (
     drains as drains,
     environment_keys as environment_keys,
     environments as environments,
+    git_sources as git_sources,
     health as health,
     hosts as hosts,
     key_rotations as key_rotations,

@@ -25,6 +25,7 @@ from node.state.traffic.selectors import matches
 _ORDINARY_TYPES = (
     m.AlertReceiver, m.AlertSilence, m.ApiKey, m.Certificate, Container, m.Password, m.ProjectMember, m.PullTask,
     m.Registry, m.RegistryCredential, m.SecondFactor, m.Secret, Service, m.Stack, m.VolumeTask, m.DnsProvider,
+    m.GitSource,
 )  # fmt: skip
 """The types of rows that confined requesters may write."""
 _ALTERNATIVES = {

@@ -256,9 +256,9 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
                 ("endpoint", scope, each.name) for each in asked for scope in (row.environment_id, CLUSTER_WIDE)
             )
             yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
-        case m.Stack():
+        case m.Stack() | m.GitSource():  # A source has the id of its stack.
             yield "stack", row.id, ""
-            yield from _served(row)
+            yield from _served(row if isinstance(row, m.Stack) else state.stacks[row.id])
         case m.Certificate():
             yield "certificate", row.id, ""
         case m.Secret():

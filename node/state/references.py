@@ -13,6 +13,7 @@ from node.model import (
     DomainIssuer,
     EnvironmentKey,
     ExternalAccount,
+    GitSource,
     History,
     LoginProvider,
     State,
@@ -23,7 +24,7 @@ from node.state.txn import Txn
 
 _NOT_PURGED = (
     AuditRow, ControlPlane, DomainCertificate, DomainIssuer, EnvironmentKey, ExternalAccount, History, LoginProvider,
-    VolumeTask,
+    GitSource, VolumeTask,
 )  # fmt: skip
 """Rows that are never `removed`: the modules for audit, secrets, logins and history drop them directly."""
 

@@ -31,6 +31,7 @@ from node.capabilities.alerts.dispatcher import AlertDispatcher
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.catalog.part import Catalogs
 from node.capabilities.catalog.store import ArchiveStore
+from node.capabilities.git_deploys.deployer import GitDeployer
 from node.capabilities.images.local_images import LocalImages
 from node.capabilities.images.puller import ImagePuller
 from node.capabilities.keys.ca_rotator import CaRotator
@@ -48,6 +49,7 @@ from node.capabilities.volumes.mover import VolumeMover
 from node.commands import (
     AddCatalogSource,
     AdmitPerson,
+    AdvanceRedeploy,
     CreateEnvironment,
     CreateService,
     CreateStack,
@@ -55,6 +57,7 @@ from node.commands import (
     RedeployStack,
     RotateCa,
     RotateKeys,
+    SetGitSource,
     UpdateService,
 )
 from node.config import Folders
@@ -71,7 +74,15 @@ from node.membership.conversation import OtherCaError
 from node.membership.fence import Fence
 from node.membership.probes import ProbeService
 from node.membership.readmission import Rejoiner
-from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    AlertMessage,
+    AlertReceiver,
+    ExternalIdentity,
+    HealthCheck,
+    Issuer,
+    NextCa,
+)
 from node.network.names.zone_feeder import ZoneFeeder
 from node.network.overlay.reconciler import OverlayLoop
 from node.peers.datagrams import UdpDatagrams
@@ -352,6 +363,20 @@ async def pull_that_was_cut_off_begins_again(folder: Path) -> None:
         await strike(fault, image_puller.wakeup)
         await until(lambda: [pull.status for pull in replica.ended()] == ["done"], seconds=200)
         assert engine.pulls == ["nginx"] * 2
+
+
+async def git_deployment_goes_on(folder: Path) -> None:
+    fault, replica = Fault(), FakeReplica()
+    secrets = ClusterSecrets(b"", replica, Random(1))
+    part = GitDeployer(fault.within(replica, "state"), lambda: True, secrets, bytes, "", replica.now_ms)
+    async with supervised("git deployer", part.run):
+        await strike(fault, part.wakeup)
+        stack_id = replica.apply(STACK).id
+        # Its issuer is gone, so the redeploy fails without a process.
+        replica.apply(SetGitSource(id=stack_id, uuid="g", url="https://git.example/a", issuer=Issuer(account_id=99)))
+        replica.apply(AdvanceRedeploy(id=stack_id, number=1))
+        part.wakeup.set()
+        await until(lambda: replica.state.stacks[stack_id].running_redeploy is None)
 
 
 async def redeploy_goes_on(folder: Path) -> None:
@@ -892,6 +917,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "tunnel health": cluster_hears_of_a_tunnel_that_is_down,
     "health checks": health_of_containers_is_told,
     "redeployer": redeploy_goes_on,
+    "git deployer": git_deployment_goes_on,
     "image puller": pull_that_was_cut_off_begins_again,
     "upgrader": upgrade_is_followed,
     "names": names_are_published,

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Host, SealedSecret, State, WantedLink
 from node.model.catalog import CatalogCopy
+from node.model.git_sources import GitCommit
 from node.model.login_providers import ExternalIdentity
 from node.model.state_backups import Restore
 from node.model.volume_backups import TaskVolume
@@ -193,8 +194,25 @@ def _redeploys(state: State) -> Choices:
             yield c.RemoveWebhook, {"id": row.id, "key": webhook.key}
 
 
+def _git_sources(state: State) -> Choices:
+    url = "https://git.example/shop"
+    config = {"url": url, "branch": "main", "path": "", "domain": "", "host_key": "", **_secret(state)}
+    for row in _live(state.stacks)[:1]:
+        yield c.SetGitSource, {"id": row.id, **config}
+        if row.id in state.git_sources:
+            # Three times each, or a change of the source would mostly come first, and cancel the redeploy.
+            if redeploy := row.running_redeploy:
+                step = {"id": row.id, "redeploy": redeploy.number, "commit": GitCommit(id=f"{state.last_at:x}")}
+                yield from [(c.AdvanceGitDeployment, step)] * 3
+            else:
+                yield from [(c.AdvanceRedeploy, {"id": row.id, "number": next_number(row)})] * 3
+            yield c.RedeployStack, {"id": row.id, "is_forced": True}
+            yield c.ReportGitFetch, {"id": row.id, "url": url}
+            yield c.RemoveGitSource, {"id": row.id}
+
+
 SUBSYSTEMS: tuple[Callable[[State], Choices], ...] = (
-    *(_alerts, _backups, _catalogs, _domains, _key_rotations, _links),
+    *(_alerts, _backups, _catalogs, _domains, _git_sources, _key_rotations, _links),
     *(_logins, _second_factors, _machines, _orchestrators, _redeploys),
 )
 

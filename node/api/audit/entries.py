@@ -174,6 +174,8 @@ def name_caller(caller: Caller, state: State, host: Host | None) -> str:
         return "unknown"
     if (container := state.containers.get(caller.container_id or 0)) is not None:
         return f"container {container.title}"
+    if caller.deployment is not None and (stack := state.stacks.get(caller.deployment[0])):
+        return f"git deployment {caller.deployment[1]} of {stack.name}"
     key = state.api_keys.get(caller.key_id or 0)
     shown = None if key is None else f"key {key.name or key.public}"
     if caller.account_id is None:

@@ -89,6 +89,8 @@ def why_no_delegation(call: Call, what: str) -> str | None:
     """Return why the caller may not create credentials, which the message calls `what`; None if it may."""
     if call.caller.container_id is not None:
         return f"the key of a container makes no {what}, which would outlive it: ask a member"
+    if call.caller.deployment is not None:
+        return f"the key of a deployment makes no {what}"
     key = call.state.api_keys.get(call.caller.key_id or 0)
     if key is not None and (key.expires or key.stack_id or (key.issuer and key.issuer.key_id)):
         return f"a key that expires, is for one stack or was made by a key makes no {what}: log in, or ask a member"

@@ -19,7 +19,7 @@ from node.capabilities.redeploys.port_checks import find_closed_port
 from node.capabilities.redeploys.rollbacks import StackView, plan_rollback, rollback_target
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import Release, ReleasedService, ReleaseState, Service, Stack
+from node.model import GitCommit, Release, ReleasedService, ReleaseState, Service, Stack
 from node.state.launch_history import version_numbered
 from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.releases import differing_fields, latest_number, snapshot_service, supports_releases
@@ -66,6 +66,8 @@ def _values(call: Call, row: ReleaseRow) -> Values:
         "author": release.who or None,
         "changes": [*filter(None, changes), *(f"{each.name}: stopped" for each in earlier if each.name not in names)],
         "commit": release.commit or None,
+        "commitAuthor": release.commit_author or None,
+        "commitSubject": release.commit_subject or None,
         "created": release.began,
         "log": list(release.log),
         "restores": release.restores or None,
@@ -132,16 +134,27 @@ def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
                 changes.append(command)
         if closed := await find_closed_port(StackView(call.state, stack), changes, call.node.is_port_closed):
             raise ApiError("Conflict", closed)
+        commit = _commit_of(call, data)
         return c.DeployRelease(
             id=stack.id,
             key=data.get("key") or call.new_uuid(),
-            commit=data.get("commit") or "",
+            commit=commit.id,
+            commit_author=commit.author,
+            commit_subject=commit.subject,
             changes=tuple(changes),
             retired=tuple(retired),
             is_isolated=data.get("isolated"),
         )
 
     return build
+
+
+def _commit_of(call: Call, data: Input) -> GitCommit:
+    """Return the commit of a release: that of the git deployment which makes it, or else what the client says."""
+    if call.caller.deployment is None:
+        return GitCommit(id=data.get("commit") or "")
+    commit = call.state.git_sources[call.caller.deployment[0]].deployments[-1].commit
+    return replace(commit, id=commit.id[:12])
 
 
 def _with_running_digests(command: c.UpgradeService, row: Service) -> c.UpgradeService:
@@ -181,6 +194,8 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
         id=stack.id,
         key=data.get("key") or call.new_uuid(),
         commit=target.commit,
+        commit_author=target.commit_author,
+        commit_subject=target.commit_subject,
         changes=tuple(plan.changes),
         restores=target.number,
         after=latest_number(stack),
@@ -205,6 +220,8 @@ RELEASES = (
             "author": define("string", NULLABLE),
             "changes": define("array[string]", description="how it differs from the last good release before it"),
             "commit": define("string", NULLABLE),
+            "commitAuthor": define("string", NULLABLE, description="known only if the stack follows a branch"),
+            "commitSubject": define("string", NULLABLE, description="known only if the stack follows a branch"),
             "created": define("date"),
             "log": define("array[string]", is_private=True, description="the last output of the failed container"),
             "restores": define("int", NULLABLE, description="the number of the release to which it rolls back"),

@@ -7,6 +7,7 @@ In Python names, "environment" means something else: the isolated set of hosts t
 from collections.abc import Iterable, Mapping, Sequence
 
 from node.api.calls.call import Call
+from node.api.calls.ids import format_id
 from node.api.definitions.common import (
     LABEL_CHARS,
     REMOVAL_STATES,
@@ -74,6 +75,7 @@ def _values(call: Call, row: Stack) -> Values:
         "dockerCompose": row.docker_compose,
         "environment": row.variables or None,
         "externalId": row.external_id,
+        "gitSourceId": format_id("gitSource", row.id) if row.id in call.state.git_sources else None,
         "healthState": _health_of(services, conditions),
         "isolated": row.is_isolated,
         "previousEnvironment": row.previous and (row.previous.variables or None),
@@ -177,6 +179,7 @@ _FIELDS = {
     "dockerCompose": define("string", CREATE, is_filter=False, is_private=True),
     "environment": define("map[string]", CREATE),
     "externalId": define("string", CREATE | NULLABLE, max_length=128),
+    "gitSourceId": define("reference[gitSource]", NULLABLE, description="the branch that the stack follows, if any"),
     "healthState": define("string", NULLABLE, max_length=128),
     "isolated": define(
         "boolean",
@@ -245,7 +248,7 @@ STACK = Definition(
             "redeploy",
             OPEN_UPGRADE_STATES | {"active", "rolling-back", "finishing-upgrade"},
             output="environment",
-            command=lambda call, row, data: RedeployStack(id=row.id),
+            command=lambda call, row, data: RedeployStack(id=row.id, is_forced=row.id in call.state.git_sources),
         ),
         Action(
             "release",

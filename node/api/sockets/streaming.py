@@ -324,6 +324,8 @@ def _name_of(caller: Caller) -> str:
         return f"account {format_id('account', caller.account_id)}"
     if caller.container_id is not None:
         return f"container {format_id('container', caller.container_id)}"
+    if caller.deployment is not None:
+        return f"git deployment {caller.deployment[1]} of stack {format_id('environment', caller.deployment[0])}"
     if caller.key_id is not None:
         return f"key {format_id('apiKey', caller.key_id)}"
     return "root on this host" if caller.is_local else "an anonymous caller (access control is off)"

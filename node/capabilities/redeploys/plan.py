@@ -54,8 +54,7 @@ class RedeployMove(msgspec.Struct, frozen=True):
 
 def has_redeploy(stack: Stack) -> bool:
     """Return whether a redeploy of the stack is requested or in progress."""
-    is_running = stack.redeploy is not None and stack.redeploy.ended is None
-    return stack.state == "active" and (is_running or stack.redeploy_request is not None)
+    return stack.state == "active" and (stack.running_redeploy is not None or stack.redeploy_request is not None)
 
 
 def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRedeploy | RedeployMove | None:
@@ -68,6 +67,8 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
     if redeploy is None or redeploy.ended is not None:
         is_early = redeploy is not None and abs(now - (redeploy.ended or 0)) < MIN_GAP_MS
         return None if is_early else AdvanceRedeploy(id=stack.id, number=next_number(stack))
+    if stack.id in state.git_sources:
+        return None  # node.capabilities.git_deploys carries it out.
     services = [row for row in state.services.values() if row.stack_id == stack.id and runs_containers(row)]
     left = [row for row in services if _is_open(redeploy, row)]
     if not left:

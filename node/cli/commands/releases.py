@@ -27,7 +27,8 @@ from node.cli.session import ApiSession, pass_session
 def _summary(release: Json) -> str:
     if release["restores"] and not release["message"]:
         return f"rollback to {release['restores']}"
-    return str(release["message"] or "; ".join(release["changes"]))
+    commit = release.get("commitSubject") and f"{release['commitSubject']} ({release['commitAuthor']})"
+    return "; ".join(filter(None, (commit, release["message"] or "; ".join(release["changes"]))))
 
 
 COLUMNS = (

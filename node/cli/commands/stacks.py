@@ -2,9 +2,11 @@
 
 import json
 from pathlib import Path
+from typing import Any
 
 import click
 
+from node.cli.commands.git_sources import add_source, follow_change, git, source_body, source_options
 from node.cli.commands.releases import releases, rollback
 from node.cli.commands.upgrades import STACK_COMMANDS
 from node.cli.commands.webhooks import redeploy, webhook
@@ -79,19 +81,41 @@ _isolated_option = click.option(
 )
 
 
-@command.command("create", examples=("node stack create web", 'node stack create web --description "the shop"'))
+@command.command(
+    "create",
+    examples=(
+        'node stack create web --description "the shop"',
+        "node stack create shop --git https://git.example.com/shop.git --domain shop.example.com",
+        "node stack create shop --git git@git.example.com:shop.git --branch stable --path deploy --var WORKERS=4",
+    ),
+)
 @click.argument("name")
 @click.option("--description", help="Description.")
 @_isolated_option
+@source_options()
 @wait_options()
 @connection_options()
 @pass_session
-def create(session: ApiSession, name: str, description: str | None, isolated: bool | None) -> None:
-    """Create an empty stack."""
+def create(session: ApiSession, /, name: str, description: str | None, isolated: bool | None, **given: Any) -> None:
+    """Create an empty stack, or one that follows a branch of a git repository.
+
+    With --git, the cluster deploys each new commit as `node compose up -d --build` would. This command shows the log
+    of the first deployment.
+    """
+    if (source := source_body(session, given)) and "url" not in source:
+        raise click.UsageError("these options describe a repository: name it with --git")
     body = {"name": check_name(name, "stack")} | ({"description": description} if description else {})
     made = session.client.post(session.path("stack"), body | ({} if isolated is None else {"isolated": isolated}))
     check_isolated(made, isolated)
-    wait_for(session, [Goal("stack", name, made["id"])])
+    if source:
+        try:
+            source = add_source(session, made, source)
+        except CliError:
+            session.client.delete(session.path("stack", made["id"]))
+            raise
+        follow_change(session, source)
+    else:
+        wait_for(session, [Goal("stack", name, made["id"])])
     session.printer.one(made, f"{made['id']}  {name}")
 
 
@@ -194,5 +218,5 @@ def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
 
 
-for _each in (*STACK_COMMANDS, releases, rollback, redeploy, webhook):
+for _each in (*STACK_COMMANDS, releases, rollback, redeploy, webhook, git):
     command.add_command(_each)

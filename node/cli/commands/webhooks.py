@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.git_sources import follow_redeploy
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.following import SLOW_POLL_SECONDS, PollResult, follow
@@ -29,11 +30,14 @@ _stack = click.argument("stack", shell_complete=complete_names("stack"))
 def redeploy(session: ApiSession, stack: str) -> None:
     """Resolve the tags of a stack again, and upgrade the running services whose image has changed.
 
-    The upgrades are one release, which is rolled back if it fails: see `node stack releases`.
+    The upgrades are one release, which is rolled back if it fails: see `node stack releases`.  A stack that follows a
+    branch deploys the head of that branch instead, and the log is shown.
     """
     found = session.find("stack", stack)
     result = session.act("stack", found.id, "redeploy")["redeploy"]
-    if session.settings.wait:
+    if found.row.get("gitSourceId"):
+        result = follow_redeploy(session, found.row, result["number"])
+    elif session.settings.wait:
         result = _watch(session, found, result["number"])
     if failed := [_line(each) for each in result["services"] if each["state"] == "failed"]:
         raise CliError(f"the redeploy of {found.names[0]} has failed", "; ".join(failed), "fix that and try again")

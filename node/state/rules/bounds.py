@@ -13,6 +13,7 @@ from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpg
 from node.model import (
     Container,
     EnvironmentKey,
+    GitSource,
     History,
     Host,
     PullTask,
@@ -51,6 +52,7 @@ This bounds the check for dependency cycles, which may follow all dependencies o
 WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),
     EnvironmentKey: frozenset({"copies"}),
+    GitSource: frozenset({"deployments"}),
     Host: frozenset({"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volumes"}),
     PullTask: frozenset({"hosts"}),
     Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),

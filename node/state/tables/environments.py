@@ -24,6 +24,7 @@ from node.model import (
     ControlPlane,
     Done,
     Environment,
+    GitSource,
     Host,
     JoinToken,
     RefusedError,
@@ -233,6 +234,8 @@ def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
     for item in inside:
         if item.environment_id == row.id and item.removed is None:
             txn.put(msgspec.structs.replace(item, state="removed", removed=txn.at))
+    for source in [each for each in txn.table(GitSource).values() if each.scope == row.id]:
+        txn.drop(GitSource, source.id)
     remove_members(txn, row.id)
     remove_secrets(txn, row.id)
     for task in [each for each in txn.table(VolumeTask).values() if each.environment_id == row.id]:

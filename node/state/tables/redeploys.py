@@ -57,7 +57,9 @@ def _rank(is_restricted: bool, confinement: Confinement | None) -> tuple[bool, .
 def is_requested(stack: Stack, command: RedeployStack) -> bool:
     """Return whether the stack already has a pending redeploy request with at least the rights of `command`."""
     pending, wanted = stack.redeploy_request, _rank(command.is_restricted, command.confinement)
-    return pending is not None and _rank(pending.is_confined, pending.confinement) >= wanted
+    if pending is None or (command.is_forced and not pending.is_forced):
+        return False
+    return _rank(pending.is_confined, pending.confinement) >= wanted
 
 
 @handles(RedeployStack)
@@ -69,7 +71,10 @@ def redeploy_stack(txn: Txn, command: RedeployStack) -> Done:
         raise RefusedError("Conflict", f"the upgrade of {stack.name} to new files is not finished: first {way}")
     if not is_requested(stack, command):
         request = RedeployRequest(
-            who=command.who[:MAX_TEXT], is_confined=command.is_restricted, confinement=command.confinement
+            who=command.who[:MAX_TEXT],
+            is_confined=command.is_restricted,
+            confinement=command.confinement,
+            is_forced=command.is_forced or (stack.redeploy_request is not None and stack.redeploy_request.is_forced),
         )
         txn.put(replace(stack, redeploy_request=request))
     return Done("stack", stack.id)

@@ -137,6 +137,8 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
         is_confined=command.is_restricted,
         confinement=command.confinement,
         commit=command.commit[:MAX_TEXT],
+        commit_author=command.commit_author[:MAX_TEXT],
+        commit_subject=command.commit_subject[:MAX_TEXT],
         services=tuple(each if each.id in changed else _last_served(txn, stack, each) for each in staying),
         watched=tuple(sorted(changed)),
         retired=tuple(sorted({*command.retired, *_still_retired(txn, stack, earlier, command)})),

@@ -20,10 +20,22 @@ from node.commands import (
     UpdateService,
     UpdateStack,
 )
-from node.model import BalancerConfig, Done, PortRule, RefusedError, Service, ServiceConfig, Stack, WantedLink
+from node.model import (
+    CLUSTER_WIDE,
+    BalancerConfig,
+    Done,
+    GitSource,
+    PortRule,
+    RefusedError,
+    Service,
+    ServiceConfig,
+    Stack,
+    WantedLink,
+)
 from node.state.handlers import handles
 from node.state.rules.configs import MAX_LABEL, RESERVED_STACK_NAMES, check_name
 from node.state.rules.kept_data import check_rename
+from node.state.secrets import drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
 from node.state.tables.services import create_service, update_service
@@ -184,4 +196,7 @@ def finish_stack_removal(txn: Txn, command: FinishStackRemoval) -> Done:
         raise RefusedError("Conflict", f"{left} services of stack {row.name} are not removed yet")
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
     drop_unused_stack_secrets(txn, row.id)
+    if row.id in txn.table(GitSource):
+        txn.drop(GitSource, row.id)
+        drop_unused_keys(txn, CLUSTER_WIDE)
     return Done("stack", row.id)

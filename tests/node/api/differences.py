@@ -32,6 +32,7 @@ DIFFERENCES = (
         "a setting with a default may be left out; the secret is a password; GitHub's site access starts restricted",
     ),
     (r"project field extra apiDomain", "the API and the pages under a domain"),
+    (r"type git(Source|Deployment)|\w+ links extra gitSources?|environment field extra gitSourceId", "stacks from git"),
     (r"type dnsProvider|\w+ links extra dnsProviders", "zones for the challenge dns-01"),
     (r"type alert(Receiver|Silence)|\w+ links extra alert(Receivers|Silences)", "Rancher 1.0 told nobody of problems"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),

@@ -38,6 +38,9 @@ SAMPLES: dict[str, Any] = {
     "deviceCgroupRules": ["c 188:* rw"],
     "deviceRequest.count": 0,
     "domain": "dc=example,dc=com",
+    "gitSource.domain": "shop.example",
+    "gitSource.hostKey": "ssh-ed25519 AAAA",
+    "gitSource.url": "https://git.example/shop.git",
     "healthCmd": ["CMD", "true"],
     "stopSignal": "SIGQUIT",
     "sysctls": {"net.core.somaxconn": "1024"},
@@ -135,6 +138,7 @@ BESIDE: Mapping[str, Mapping[str, Any]] = {
     "project.apiDomain": {"allowHostPrivileges": True},
     "dnsProvider.accessKey": {"driver": "route53"},
     "dnsProvider.url": {"driver": "powerdns"},
+    "gitSource.username": {"password": "a token"},
     "catalogSource.username": {"password": "a token"},
     **{
         f"{each}.domainOptions": {"domains": SAMPLES["domains"]}

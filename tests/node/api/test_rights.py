@@ -127,6 +127,7 @@ def test_restricted_member_does_what_members_do_but_for_hosts_volumes_backups_an
         "volume",
         "backupRepository",
         "volumeTask",
+        "gitSource",
     }
 
 

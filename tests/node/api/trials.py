@@ -41,6 +41,7 @@ UNSEEN = {
     "dnsService.launchConfig": "only its labels are kept",
     "environment.startOnCreate": "it is about the services that come with the stack",
     "externalService.launchConfig": "only its labels are kept",
+    "gitSource.hostPrivileges": "only administrators set it: see test_git_sources.py",
     "launchConfig.description": "services and containers have descriptions of their own",
     "launchConfig.dataVolumesFromLaunchConfigs": "it names a sidekick, of which there is none",
     "launchConfig.networkLaunchConfig": "it names a sidekick, of which there is none",

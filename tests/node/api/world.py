@@ -181,6 +181,8 @@ class World:
             body |= {"environmentId": stack["id"], "launchConfig": {"imageUuid": "docker:front.example/haproxy"}}
         if definition.id == "dnsProvider":  # A zone has only one.
             body["name"] = "first.example"
+        if definition.id == "gitSource":  # A stack has only one.
+            body["environmentId"] = (await client.make(f"{url}/environments", {"name": "followed"}))["id"]
         if definition.id == "volumeTask":  # A second one for the same volume is refused.
             body |= {"volumes": ["first"], "snapshots": {"first": "4f2a9c1e"}}
         answer = await client.post(f"{url}/{definition.plural}", body)

@@ -44,6 +44,7 @@ def test_purposes_are_those_of_the_released_format() -> None:
         "domain_certificates": "key of domain NAME",
         "domain_issuers": "keys of issuer UUID",
         "external_accounts": "token of ID at REALM",
+        "git_sources": "password of git repository URL",
         "login_providers": "secret of KIND {'endpoint': 'URL'}",
         "machines": "keys of DRIVER at URL",
         "registry_credentials": "password at ADDRESS",

@@ -241,6 +241,12 @@ def _of_stack(state: State, command: c.AddWebhook | c.RedeployStack | c.AdvanceR
     return NOTHING if row is None else Growth(row.environment_id, size_of(command) + REST_BYTES)
 
 
+def _git_source(state: State, command: c.SetGitSource | c.ReportGitFetch | c.AdvanceGitDeployment) -> Growth:
+    """A source or a deployment may be added, and the stack's redeploy may end with a copy of the outcome."""
+    row = state.stacks.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, 2 * (size_of(command) + ROW_BYTES + HEADROOM_BYTES))
+
+
 def _service_change(state: State, command: c.UpdateService) -> Growth:
     row = state.services.get(command.id)
     if row is None:
@@ -443,6 +449,8 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.GiveUpPull: _reserved(_pull_report),
     **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_command_size)),
     **dict.fromkeys((c.AddWebhook, c.RedeployStack), _of_stack),
+    c.SetGitSource: _git_source,
+    **dict.fromkeys((c.ReportGitFetch, c.AdvanceGitDeployment), _reserved(_git_source)),
     c.DeployRelease: _release,
     c.AdvanceRelease: _reserved(_release),
     c.AdvanceRedeploy: _reserved(_of_stack),

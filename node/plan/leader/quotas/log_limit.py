@@ -39,6 +39,7 @@ EXEMPT_COMMANDS = frozenset(
         c.RemoveAlertReceiver,
         c.RemoveAlertSilence,
         c.RemoveEnvironment,
+        c.RemoveGitSource,
         c.RemoveHost,
         c.RemoveMachine,
         c.RemoveService,

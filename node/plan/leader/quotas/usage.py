@@ -22,6 +22,7 @@ from node.model import (
     Container,
     Environment,
     ExternalAccount,
+    GitSource,
     LaunchConfig,
     Password,
     ProjectMember,
@@ -312,6 +313,8 @@ def share_of(row: Any) -> int:
     match row:
         case Environment() | Account() | ExternalAccount():
             return row.id
+        case GitSource():
+            return row.scope
         case Password():
             return row.account_id
         case ApiKey(environment_id=None):

@@ -821,6 +821,7 @@ export interface Environment extends Resource {
   readonly dockerCompose: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly externalId: string | null;
+  readonly gitSourceId: string | null;
   readonly healthState: string | null;
   readonly isolated: boolean | null;
   readonly kind: string | null;
@@ -941,6 +942,40 @@ export interface ForecastEffect extends Resource {
   readonly subject: string;
   readonly toHost: string | null;
   readonly what: string;
+}
+
+export interface GitDeployment extends Resource {
+  readonly author: string | null;
+  readonly commit: string;
+  readonly commitAuthor: string;
+  readonly commitSubject: string;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly log: string | null;
+  readonly logOffset: number;
+  readonly message: string | null;
+  readonly number: number;
+  readonly redeploy: number;
+  readonly state: "running" | "succeeded" | "failed";
+}
+
+export interface GitSource extends Resource {
+  readonly accountId: string;
+  readonly branch: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly deployKey: string | null;
+  readonly domain: string | null;
+  readonly environmentId: string;
+  readonly error: string | null;
+  readonly hostKey: string | null;
+  readonly hostPrivileges: boolean;
+  readonly password: string | null;
+  readonly path: string | null;
+  readonly state: "active" | "removed";
+  readonly url: string;
+  readonly username: string | null;
+  readonly variables: Readonly<Record<string, string>> | null;
 }
 
 export interface Githubconfig extends Resource {
@@ -1925,6 +1960,8 @@ export interface Release extends Resource {
   readonly author: string | null;
   readonly changes: readonly string[];
   readonly commit: string | null;
+  readonly commitAuthor: string | null;
+  readonly commitSubject: string | null;
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly key: string | null;

@@ -15,6 +15,7 @@ from node.capabilities.catalog.archive import open_archive
 from node.capabilities.catalog.git import USER as GIT_USER, Git, GitError
 from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
 from node.capabilities.catalog.store import ArchiveStore
+from node.cli.git_deploy import extract, fetch_head
 from tests.fakes.catalogs import PASSWORD, USER, GitRepository, template_files
 
 pytestmark = pytest.mark.tier(2)
@@ -122,3 +123,25 @@ async def test_git_has_no_rights_no_login_in_its_arguments_and_ends_with_the_fet
             async for _ in connection:
                 pass
     assert not work.exists()
+
+
+@pytest.mark.parametrize("url", ["http://localhost/a", "https://10.42.0.7/a", "git@127.0.0.1:a", "git://192.0.2.1/a"])
+def test_url_of_a_member_passes_the_ssrf_guard(tmp_path: Path, url: str) -> None:
+    with pytest.raises(GitError, match="only administrators"):
+        Git(FetchJob(url=url, closed_networks=["10.42.0.0/16"]), tmp_path)
+
+
+def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository: GitRepository) -> None:
+    (repository.root / "shop/link").symlink_to("/etc/passwd")
+    (repository.root / "shop/src/main.go").chmod(0o755)
+    repository.commit({".gitattributes": "src export-ignore"})
+    with repository.daemon() as url, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        job, checkout = FetchJob(url=url), Path(folder, "checkout")
+        commit = fetch_head(job, git := Git(job, Path(folder)))
+        assert commit is not None
+        with pytest.raises(GitError, match="more than 5 files"):
+            extract(git, commit.id, checkout, FetchLimits(files=5))
+        extract(git, commit.id, checkout, job.limits)
+        assert sorted(each.name for each in checkout.iterdir()) == [".gitattributes", "link", "src", "templates"]
+        assert (checkout / "link").is_symlink()
+        assert os.access(checkout / "src/main.go", os.X_OK)

@@ -46,6 +46,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         hosts.problems_of_alarms(state, view),
         services.problems_of_services(state, view, census, outages, now),
         services.problems_of_releases(state),
+        services.problems_of_git_sources(state, now),
         cluster.problems_of_certificates(state, view, now),
         cluster.problems_of_receivers(state),
         cluster.problems_of_volume_backups(state, now),

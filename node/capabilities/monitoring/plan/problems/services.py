@@ -30,6 +30,8 @@ ROWS_PER_STEP = 500
 """Rows processed between two yields to the event loop."""
 SLOW_MS = 600_000
 """Milliseconds after which a container that is still not ready counts as failing."""
+FETCH_GRACE_MS = 300_000
+"""Milliseconds for which the polls of a git source may fail before that is a problem."""
 STOPPED_CODES = (137, 143)
 """Exit codes after SIGKILL and SIGTERM."""
 
@@ -155,6 +157,7 @@ def problems_of_releases(state: State) -> Iterator[Problem | None]:
     """Yield the failures and warnings of each stack's latest release or redeploy; at None the caller may pause."""
     for stack in (each for each in state.stacks.values() if each.releases or each.redeploy):
         failure = _last_failure(stack) if stack.state == "active" else None
+        history = "git log" if stack.id in state.git_sources else "releases"
         yield failure and Problem(
             key=f"release-{stack.id}",
             kind="release-failed",
@@ -163,7 +166,7 @@ def problems_of_releases(state: State) -> Iterator[Problem | None]:
             subject=ProblemSubject("environment", stack.id, stack.name),
             what=failure[0],
             since=failure[1],
-            advice=f"see `node stack releases {stack.name}`, and deploy again{_way_back(stack)}",
+            advice=f"see `node stack {history} {stack.name}`, and deploy again{_way_back(stack)}",
         )
         if stack.state == "active" and (good := stack.good_releases) and good[0].message:
             yield Problem(
@@ -175,6 +178,23 @@ def problems_of_releases(state: State) -> Iterator[Problem | None]:
                 what=f"release {good[0].number} of {stack.name} may serve old code: {good[0].message}",
                 since=good[0].progressed_at,
                 advice=f"see `node stack releases {stack.name} {good[0].number}`",
+            )
+
+
+def problems_of_git_sources(state: State, now: int) -> Iterator[Problem]:
+    """Yield a problem for each branch that cannot be fetched for more than a moment."""
+    for source in state.git_sources.values():
+        stack = state.stacks[source.id]
+        if stack.state == "active" and source.error_since is not None and now - source.error_since >= FETCH_GRACE_MS:
+            yield Problem(
+                key=f"git-{stack.id}",
+                kind="release-failed",
+                severity="warning",
+                environment_id=stack.environment_id,
+                subject=ProblemSubject("environment", stack.id, stack.name),
+                what=f"the branch that {stack.name} follows cannot be fetched: {source.error}",
+                since=source.error_since,
+                advice=f"see `node stack git show {stack.name}`; the leader tries again every minute",
             )
 
 

@@ -70,6 +70,7 @@ def test_all_that_hosts_and_planners_make_goes_on_when_the_log_is_full() -> None
         "FinishUpgrade",
     }
     made -= {"ReportCatalogRefresh"}  # People send it, too; a refused one leaves the last copy in use.
+    made -= {"RedeployStack"}  # The next poll of the branch asks again.
     assert {"SetContainerDesired", "ReportContainers", "SealCaKey", "RemoveHost"} <= made
     assert [kind.__name__ for kind in KINDS if kind.__name__ in made and is_refused(kind)] == []
 

@@ -1,0 +1,1 @@
+"""Deploys the stacks that follow a git branch, by running `compose up` on its commits."""

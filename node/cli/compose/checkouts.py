@@ -1,0 +1,144 @@
+"""Runs `compose up -d --build` unattended on the checkout of a git repository, whose content is not trusted.
+
+One rule keeps the files from reaching the host, whichever key of a compose file names a path: while `up` runs, an audit
+hook (PEP 578) lets this process open nothing outside the checkout, and start no program.
+"""
+
+import errno
+import inspect
+import json
+import os
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from node.capabilities.git_deploys.job import DeployJob
+from node.cli.commands.compose import up
+from node.cli.compose.files import DEFAULT_FILES, FileOptions, choose_files, load_project, read_file
+from node.cli.compose.report import Report
+from node.cli.errors import CliError, NotConfirmed
+from node.cli.session import ApiSession
+from node.cli.settings import Settings
+from node.compose.project import Project, service_name
+from node.state.traffic.domains import parse_domain
+
+_READS = ("open", "os.listdir", "os.scandir")
+_STARTS = ("subprocess.Popen", "os.exec", "os.fork", "os.posix_spawn", "os.system")
+_COMPOSE_FILE, _DOMAIN_FILE = "compose.json", "domain.json"
+_EXPOSE = re.compile(rb"^[ \t]*EXPOSE[ \t]+([0-9]{1,5})\b", re.IGNORECASE | re.MULTILINE)
+
+
+@contextmanager
+def confined_to(folders: Sequence[Path]) -> Iterator[None]:
+    """Within the block, raise PermissionError for any path that leads outside `folders`, and for any new process."""
+    is_active = True
+
+    def check(event: str, arguments: tuple[Any, ...]) -> None:
+        if is_active and event in _STARTS:
+            raise PermissionError(errno.EACCES, "a deployment from git starts no programs")
+        if is_active and event in _READS and not isinstance(arguments[0], int) and not _is_importing():
+            # Without `strict`, a chain of links that is too long to resolve would count as resolved.
+            path = Path(os.fsdecode(arguments[0] or ".")).resolve(strict=True)
+            if not any(map(path.is_relative_to, folders)):
+                raise PermissionError(errno.EACCES, "it leads outside the repository", arguments[0])
+
+    sys.addaudithook(check)
+    try:
+        yield
+    finally:
+        is_active = False  # A hook cannot be removed.
+
+
+def _is_importing() -> bool:
+    """Return whether Python is loading one of its modules, which no content of a checkout can choose."""
+    frame = inspect.currentframe()
+    while frame is not None and not frame.f_code.co_filename.startswith("<frozen importlib"):
+        frame = frame.f_back
+    return frame is not None
+
+
+def deploy_checkout(checkout: Path, job: DeployJob) -> str:
+    """Deploy the project in `checkout`, and return why that has failed; empty if it serves.
+
+    The process's environment is cleared, and generated files are written to a new folder beside `checkout`.
+    """
+    (generated := checkout.with_name("generated")).mkdir()
+    for name in (_COMPOSE_FILE, _DOMAIN_FILE):
+        (generated / name).touch()  # The audit hook lets only existing files be opened.
+    sys.argv[0] = "node"  # Advice in the log names the program.
+    os.environ.clear()
+    os.environ["HOME"] = str(generated)  # The command line finds no saved contexts there.
+    connection = [f"--url={job.api_url}", f"--access-key={job.api_key[0]}", f"--secret-key={job.api_key[1]}"]
+    try:
+        with _as_cli_errors(job), confined_to((checkout, generated)):
+            options = prepare_project(checkout, generated, job)
+            up.main(["--detach", "--build", *connection], obj=options, standalone_mode=False)
+    except CliError as error:
+        error.show()
+        # Everybody who sees the stack sees this. The cause may quote a build's output, and is only in the log.
+        return error.message.replace(f"{checkout}/", "")
+    return ""
+
+
+@contextmanager
+def _as_cli_errors(job: DeployJob) -> Iterator[None]:
+    try:
+        yield
+    except NotConfirmed as error:
+        advice = f"answer it once in a clone, with the same variables: `node compose -p {job.stack} up -d --build`"
+        raise CliError(error.message, "nobody attends a deployment from git", advice) from None
+    except OSError as error:
+        raise CliError(f"cannot read {error.filename}: {error.strerror}") from None
+
+
+def prepare_project(checkout: Path, generated: Path, job: DeployJob) -> FileOptions:
+    """Change to the project's folder, and return the options for `up`. Raises CliError and OSError.
+
+    A folder with only a Dockerfile gets a compose file, and the job's domain may get an override file.
+    """
+    folder = checkout / job.path.strip("/")
+    names = os.listdir(folder)
+    os.chdir(folder)
+    # The variables stay out of the process's environment, where some would make libraries load code.
+    variables = {**job.variables, "PWD": "."} | ({"DOMAIN": parse_domain(job.domain).name} if job.domain else {})
+    options = FileOptions((), None, (), job.stack, (), verbose=False, trust_stack_variables=False, variables=variables)
+    report = Report(ApiSession(Settings(), {}), verbose=False)
+    if any(each in names for each in DEFAULT_FILES):
+        files, env_files = choose_files(options, report)
+    elif "Dockerfile" in names:
+        ports = [each.decode() for each in _EXPOSE.findall(read_file("Dockerfile"))[-1:]]
+        web = {"build": str(folder), "expose": ports, "restart": "always"}
+        files, env_files = [_write_services(generated / _COMPOSE_FILE, {"web": web})], []
+    else:
+        raise CliError(f"the folder /{job.path.strip('/')} has neither a compose file nor a Dockerfile")
+    options = replace(options, files=files, env_files=env_files)
+    project = load_project(options, (), report, lambda name: {})
+    if project.is_legacy:
+        raise CliError("files of version 1 cannot be deployed from git", try_="put the services under `services:`")
+    if key := job.domain and _service_for_domain(project, parse_domain(job.domain).name):
+        override = _write_services(generated / _DOMAIN_FILE, {key: {"x-corral": {"domains": [job.domain]}}})
+        return replace(options, files=[*files, override])
+    return options
+
+
+def _write_services(path: Path, services: dict[str, Any]) -> str:
+    path.write_text(json.dumps({"services": services}))
+    return str(path)
+
+
+def _service_for_domain(project: Project, name: str) -> str:
+    """Return the key of the service that gets the domain `name`; empty if the files use that domain themselves."""
+    configs = [each.config for each in project.services.values()]
+    if any(domain.name == name for each in configs for domain in each.domains):
+        return ""
+    serving = [each for each in configs if each.launch.expose or each.launch.ports] or configs
+    if len(serving) > 1:
+        advice = 'give one of them `x-corral: {domains: ["${DOMAIN}:PORT"]}`'
+        raise CliError(
+            f"several services could get the domain {name}", ", ".join(each.name for each in serving), advice
+        )
+    return next(key for key in project.names if service_name(key) == serving[0].name)

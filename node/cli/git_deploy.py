@@ -1,0 +1,96 @@
+"""Subprocess of the leader's daemon that fetches the head of a branch and deploys it, as `node compose up -d --build`.
+
+node.capabilities.git_deploys.job has its messages. It checks no rights: the API does that, by the key that it is given.
+The checkout has no `.git`, and git never runs inside it.
+"""
+
+import os
+import re
+import signal
+import sys
+import tempfile
+from contextlib import redirect_stdout
+from pathlib import Path
+
+import msgspec
+
+from node.capabilities.catalog.git import LISTED_BYTES, Git, GitError, limit_process
+from node.capabilities.catalog.job import FetchJob, FetchLimits
+from node.capabilities.git_deploys.job import DeployJob, FetchedHead
+from node.model import GitCommit
+
+MAX_CHECKOUT_BYTES = 1 << 30
+MAX_TEXT = 1000
+"""Length at which an author, a subject or an error is cut before it is sent to the daemon."""
+
+
+def fetch_head(job: FetchJob, git: Git) -> GitCommit | None:
+    """Fetch the head of the job's branch; return None if that is the job's known commit. Raises GitError."""
+    if (commit_id := git.find_head()) == job.known:
+        return None
+    if job.only_id:
+        return GitCommit(id=commit_id)
+    commit_id = git.fetch_head()
+    shown = git.run("log", "-1", "--format=%an%n%s", commit_id).decode(errors="replace")
+    author, _, subject = (_printable(each) for each in shown.partition("\n"))
+    return GitCommit(id=commit_id, author=author, subject=subject)
+
+
+def _printable(text: str) -> str:
+    return "".join(filter(str.isprintable, text[:MAX_TEXT]))
+
+
+def extract(git: Git, commit_id: str, folder: Path, limits: FetchLimits) -> None:
+    """Write the files of a commit to `folder`, which must not exist. Raises GitError if they exceed the limits."""
+    listed = git.run("ls-tree", "-r", "-t", "-l", "-z", commit_id, most_bytes=limits.files * LISTED_BYTES)
+    sizes = re.findall(rb"(?:^|\0)\d+ blob \w+ +(\d+)\t", listed)
+    if listed.count(b"\0") > limits.files or sum(map(int, sizes)) > MAX_CHECKOUT_BYTES:
+        raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
+    git.make_folder(folder)
+    git.run(f"--work-tree={folder}", "read-tree", "--reset", "-u", commit_id)
+
+
+def _answer(line: bytes) -> None:
+    os.write(1, line + b"\n")
+
+
+def _run(job: FetchJob, scratch: Path) -> None:
+    """Answer the job, and the DeployJob that may follow. Git and its credentials are in `scratch`."""
+    git = None
+    try:
+        git = Git(job, scratch)
+        head = FetchedHead(commit=fetch_head(job, git), host_key=git.read_host_key())
+    except (GitError, OSError, SystemExit) as error:
+        head = FetchedHead(error=str(error))
+    _answer(msgspec.json.encode(head))
+    if git is None or head.commit is None or job.only_id:
+        return
+    from node.cli.compose.checkouts import deploy_checkout  # Polls need not load the command line.
+
+    if not (line := sys.stdin.buffer.readline()):
+        return
+    print(f"Deploying commit {head.commit.id[:12]} by {head.commit.author}: {head.commit.subject}", file=sys.stderr)
+    try:
+        extract(git, head.commit.id, scratch / "checkout", job.limits)
+    except (GitError, OSError, SystemExit) as error:
+        failure = str(error)
+    else:
+        signal.alarm(0)  # From here on, the daemon limits the time.
+        with redirect_stdout(sys.stderr):
+            failure = deploy_checkout(scratch / "checkout", msgspec.json.decode(line, type=DeployJob))
+    _answer(_printable(failure).encode())
+
+
+def main() -> None:
+    job = msgspec.json.decode(sys.stdin.buffer.readline(), type=FetchJob)
+    limit_process(job.limits)
+    os.umask(0o022)  # The modes of files reach images and containers.
+    with tempfile.TemporaryDirectory(prefix="corral-git-", dir="/var/tmp") as scratch:
+        try:
+            _run(job, Path(scratch).resolve())
+        finally:  # The daemon sends this signal as soon as it has its answer, and the folder must still go.
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+
+
+if __name__ == "__main__":
+    main()

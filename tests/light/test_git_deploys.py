@@ -1,0 +1,116 @@
+"""Stacks that follow a branch, in light clusters with real git servers. Their engine builds nothing."""
+
+import json
+import ssl
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from scripts.lightlib.cluster import LightCluster, LightNode, Ran, eventually, run_node
+from tests.fakes.catalogs import PASSWORD, USER, GitRepository
+from tests.light.conftest import says
+from tests.light.test_backups import do
+
+SCOPE = "/v1/projects/1a5"
+COMPOSE = """
+services:
+  web: {{image: "nginx:{tag}", expose: [8000], environment: {{WHO: $WHO, HERE: $PWD, LEAK: "${{PATH:-none}}"}}}}
+  db: {{image: postgres, working_dir: /srv, environment: {{HERE: $PWD}}, volumes: ["${{PWD}}/data:/data"]}}
+"""
+
+
+def run(node: LightNode, *words: str, stdin: str = "") -> Ran:
+    return run_node(*words, "--socket", str(node.run / "api.sock"), stdin=stdin)
+
+
+def listed(node: LightNode, *words: str) -> Any:
+    return json.loads(do(node, *words, "--json"))
+
+
+def service(node: LightNode, name: str) -> Any:
+    return node.ask("GET", f"{SCOPE}/services?name={name}&include=instances").body["data"][0]
+
+
+def call_webhook(node: LightNode, url: str) -> tuple[int, str]:
+    answer = node.ask("POST", f"/v1-webhooks{url.strip().partition('/v1-webhooks')[2]}?wait=true", timeout=120)
+    return answer.status, answer.body["services"][0]["state"]
+
+
+def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None:
+    [node], repository = light.make(1), GitRepository(tmp_path / "git")
+    first = repository.commit({"deploy/compose.yaml": COMPOSE.format(tag=1)})
+    with repository.daemon() as url:
+        create = ("stack", "create", "shop", "--git", url, "--path", "deploy/", "--var", "WHO=me")
+        says(run(node, *create, "--domain", "no domain"), 1, "expected a host name")
+        eventually(lambda: not listed(node, "stack", "ls"), "the refused stack is gone")
+        says(run(node, *create, "--domain", "shop.internal"), 0, f"commit {first[:12]} by Ada", "release 1 of shop")
+        assert service(node, "web")["launchConfig"]["environment"] == {"WHO": "me", "HERE": ".", "LEAK": "none"}
+        hook, database = do(node, "stack", "webhook", "create", "shop"), service(node, "db")["instances"]
+        assert call_webhook(node, hook) == (200, "unchanged")
+
+        second = repository.commit({"deploy/compose.yaml": COMPOSE.format(tag=2)})
+        assert call_webhook(node, hook) == (200, "upgraded")
+        assert service(node, "web")["domains"] == ["shop.internal:8000"]
+        assert [each["id"] for each in service(node, "db")["instances"]] == [each["id"] for each in database]
+        release = listed(node, "stack", "releases", "shop")[-1]
+        assert (release["commit"], release["commitAuthor"], release["commitSubject"]) == (second[:12], "Ada", "change")
+
+        do(node, "stack", "rollback", "shop")
+        assert call_webhook(node, hook) == (200, "unchanged")
+        assert service(node, "web")["launchConfig"]["imageUuid"] == "docker:nginx:1"
+
+        repository.commit({"deploy/compose.yaml": "services: {web: {image: nginx, privileged: true}}"})
+        assert [call_webhook(node, hook) for _ in range(2)] == [(422, "failed")] * 2
+        assert [each["state"] for each in listed(node, "stack", "git", "ls", "shop")][1:] == ["succeeded", "failed"]
+        assert "needs privileges on hosts" in do(node, "stack", "git", "log", "shop")
+        eventually(lambda: "stack git log shop" in run(node, "problems").out, "it is a problem")
+        says(run(node, "stack", "redeploy", "shop"), 1, "needs privileges on hosts")
+        says(run(node, "stack", "git", "set", "shop", "--host-privileges"), 0, "is serving")
+        assert "variables: WHO\n" in do(node, "stack", "git", "show", "shop")
+    do(node, "stack", "git", "rm", "shop")
+    says(run(node, "stack", "git", "ls", "shop"), 1, "follows no branch")
+    assert service(node, "web")["state"] == "active"
+
+
+@pytest.fixture
+def certificate() -> Iterator[tuple[str, ssl.SSLContext]]:
+    """The file with a certificate for 127.0.0.1, which git's user can read, and the context that shows it."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)
+        words = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=git -addext subjectAltName=IP:127.0.0.1"
+        subprocess.run([*words.split(), "-keyout", "key", "-out", "cert"], cwd=folder, check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(f"{folder}/cert", f"{folder}/key")
+        yield f"{folder}/cert", context
+
+
+def test_next_leader_finishes_a_deployment_from_a_private_repository(
+    light: LightCluster, tmp_path: Path, certificate: tuple[str, ssl.SSLContext], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GIT_SSL_CAINFO", certificate[0])
+    nodes, repository = light.make(3), GitRepository(tmp_path / "git")
+    leader = light.leader()
+    other = next(each for each in nodes if each is not leader)
+    # It finds no host until the test gives one the label.
+    waits = {"io.rancher.scheduler.affinity:host_label": "has=room"}
+    repository.commit({"compose.yaml": json.dumps({"services": {"web": {"image": "nginx", "labels": waits}}})})
+    with repository.http(certificate[1]) as url:
+        login = ("--username", USER, "--password-stdin")
+        says(run(other, "stack", "create", "shop", "--git", url, *login, stdin="wrong"), 1, "the password")
+        do(other, "stack", "git", "set", "shop", *login, "--no-wait", stdin=PASSWORD)
+        eventually(lambda: "Creating service web" in run(other, "stack", "git", "log", "shop").out, "the log is live")
+        light.kill(leader)
+        light.leader(among=[each for each in nodes if each is not leader])
+        host = other.ask("GET", f"{SCOPE}/hosts?name={other.name}").body["data"][0]
+        eventually(lambda: len(listed(other, "stack", "git", "ls", "shop")) == 2, "the next leader begins again")
+        assert other.ask("PUT", f"{SCOPE}/hosts/{host['id']}", {"labels": {"has": "room"}}).status == 200
+        eventually(lambda: listed(other, "stack", "git", "ls", "shop")[-1]["state"] != "running", "it ends")
+    assert [each["state"] for each in listed(other, "stack", "git", "ls", "shop")] == ["failed", "succeeded"]
+    for node in nodes:
+        assert not [
+            each for each in node.folder.rglob("*") if each.is_file() and PASSWORD.encode() in each.read_bytes()
+        ]
