@@ -1,10 +1,12 @@
 """The page of all stacks: what is there, what is added and what goes, without loading it again."""
 
 import re
+from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
+from tests.fakes.catalogs import GitRepository
 from tests.ui.conftest import address_of, findings_of, text_in, wait_state
 
 
@@ -177,3 +179,29 @@ def test_stack_is_isolated_and_opened_again(page: Page, cluster: LightCluster) -
         expect(page.get_by_text("isolated", exact=True)).to_be_visible(visible=is_isolated)
         assert node.ask("GET", f"/v1/projects/1a5/environments/{stack}").body["isolated"] is is_isolated
     node.ask("DELETE", f"/v1/projects/1a5/environments/{stack}")
+
+
+def test_stack_is_added_from_git_and_shows_its_deployments(page: Page, cluster: LightCluster, tmp_path: Path) -> None:
+    repository = GitRepository(tmp_path)
+    repository.commit({"compose.yaml": "services: {web: {image: 'nginx:$TAG'}}"})
+    with repository.daemon() as url:
+        page.goto(address_of(cluster.nodes[1], "/env/1a5/apps/stacks/add"))
+        page.get_by_label("Name", exact=True).fill("followed")
+        page.get_by_label("Git repository").fill(url)
+        page.get_by_label("Domain").fill("followed.internal")
+        page.get_by_label("Name 1").fill("TAG")
+        page.get_by_label("Value 1").fill("1.8")
+        page.get_by_role("button", name="Create").click()
+        deployments = page.get_by_role("region", name="Deployments from git")
+        expect(deployments.get_by_role("log")).to_contain_text("Creating service web")
+        expect(deployments).to_contain_text("Succeeded")
+        expect(page.get_by_role("region", name="Services").get_by_role("row", name="web")).to_contain_text("nginx:1.8")
+        expect(page.get_by_role("link", name="followed.internal")).to_be_visible()
+        repository.commit({"compose.yaml": "services: {web: {imgae: nginx}}"})
+        page.get_by_role("button", name="Deploy now").click()
+        expect(deployments.get_by_role("log")).to_contain_text("unknown key")
+        assert not findings_of(page)
+    deployments.get_by_role("button", name="More: Git repository").click()
+    page.get_by_role("menuitem", name="Stop following").click()
+    page.get_by_role("dialog").get_by_role("button", name="Stop following").click()
+    expect(deployments).to_have_count(0)

@@ -1,7 +1,8 @@
-/** Makes a stack: from compose files, or an empty one. */
-import { post } from "../../api/client.ts";
+/** Makes a stack: from a git repository, from compose files, or an empty one. */
+import { useState } from "preact/hooks";
+import { post, remove } from "../../api/client.ts";
 import type { Environment } from "../../api/types.ts";
-import { inEnvironment, listUrl, store } from "../../context.ts";
+import { inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
 import { useDraft } from "../../parts/draft.ts";
 import { TextField } from "../../parts/form.tsx";
 import { Flag } from "../../parts/inputs.tsx";
@@ -9,6 +10,7 @@ import { Known, LongForm } from "../../parts/long-form.tsx";
 import { go } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
+import { type GitDraft, GitFields, gitBodyOf, gitDraftOf } from "./git-fields.tsx";
 import { bodyOf, FileFields, fileWords, type StackFiles } from "./stack-files.tsx";
 import { Plan, usePlan, useSending } from "./stack-plan.tsx";
 
@@ -17,6 +19,7 @@ const words = speak(
     title: "Add stack",
     needsName: "Enter a name",
     says: "An empty stack is created. Its services find each other by name.",
+    follows: "The stack is created, and the branch is built and deployed.",
     start: "Start services",
     starts: "The stack is created, and its services start.",
     waits: "The stack is created. Its services stay stopped until you start them.",
@@ -27,6 +30,7 @@ const words = speak(
     title: "添加应用栈",
     needsName: "需要填写名称",
     says: "将创建一个空的应用栈。其中的服务可以直接用名称互相访问。",
+    follows: "将创建应用栈，然后构建并部署该分支。",
     start: "启动服务",
     starts: "将按文件创建应用栈及其服务，并启动这些服务。",
     waits: "将按文件创建应用栈及其服务。服务保持停止，直到你启动它们。",
@@ -39,6 +43,7 @@ interface Draft extends StackFiles {
   readonly name: string;
   readonly description: string;
   readonly startOnCreate: boolean;
+  readonly git: GitDraft;
 }
 
 const EMPTY: Draft = {
@@ -48,6 +53,7 @@ const EMPTY: Draft = {
   rancherCompose: "",
   variables: [],
   startOnCreate: true,
+  git: gitDraftOf(),
 };
 
 export default function AddStack() {
@@ -58,19 +64,32 @@ export default function AddStack() {
   );
 }
 
+/** Let a new stack follow a branch. If that is refused, the stack goes, so that the form can be sent again. */
+async function addSource(stack: Environment, source: object): Promise<void> {
+  try {
+    await post(listUrl("gitsources"), { ...source, environmentId: stack.id });
+  } catch (error) {
+    await remove(stack.links["self"] ?? "");
+    throw error;
+  }
+}
+
 function Form() {
   const draft = useDraft(`${store.value?.projectId}/stack`, EMPTY);
   const { value, change } = draft;
-  const hasFiles = value.dockerCompose.trim() !== "";
-  const lacksFile = !hasFiles && value.rancherCompose.trim() !== "";
+  const [token, setToken] = useState("");
+  const source = value.git.url.trim() ? gitBodyOf(value.git, token) : null;
+  const hasFiles = !source && value.dockerCompose.trim() !== "";
+  const lacksFile = !source && !hasFiles && value.rancherCompose.trim() !== "";
   const { description, startOnCreate } = value;
   const name = value.name.trim();
   const body = { name, ...(description && { description }), ...(hasFiles && { ...bodyOf(value), startOnCreate }) };
   const url = listUrl("environments");
   const planned = usePlan(name && hasFiles ? url : undefined, body);
-  const action = useSending(body, async () => {
+  const action = useSending({ body, source }, async () => {
     const made = await (hasFiles ? planned.apply<Environment>() : post<Environment>(url, body));
     if (!made) return;
+    if (source) await addSource(made, source);
     draft.drop();
     go(inEnvironment(`apps/stacks/${made.id}`));
   });
@@ -84,8 +103,8 @@ function Form() {
       draft={draft}
       aside={
         <>
-          <p>{!hasFiles ? words.says : value.startOnCreate ? words.starts : words.waits}</p>
-          {!planned.plan && <p class="soft">{hasFiles ? words.checked : words.service}</p>}
+          <p>{source ? words.follows : !hasFiles ? words.says : value.startOnCreate ? words.starts : words.waits}</p>
+          {!planned.plan && !source && <p class="soft">{hasFiles ? words.checked : words.service}</p>}
           <Plan planned={planned} said={action[1]} />
         </>
       }
@@ -107,8 +126,25 @@ function Form() {
           onChange={(description) => change({ description })}
         />
       </div>
-      <FileFields value={value} onChange={change} error={action[1]} found={planned.error} />
-      <Flag label={words.start} value={value.startOnCreate} onChange={(startOnCreate) => change({ startOnCreate })} />
+      {mayCreate("gitSource") && (
+        <GitFields
+          value={value.git}
+          onChange={(patch) => change({ git: { ...value.git, ...patch } })}
+          token={token}
+          onToken={setToken}
+          error={action[1]}
+        />
+      )}
+      {!source && (
+        <>
+          <FileFields value={value} onChange={change} error={action[1]} found={planned.error} />
+          <Flag
+            label={words.start}
+            value={value.startOnCreate}
+            onChange={(startOnCreate) => change({ startOnCreate })}
+          />
+        </>
+      )}
     </LongForm>
   );
 }

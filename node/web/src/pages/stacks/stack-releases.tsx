@@ -98,7 +98,8 @@ function RollBack({ stack, number, onClose }: { stack: Environment; number: numb
 }
 
 function Changes({ row }: { row: Release }) {
-  const lines = [row.restores ? words.restores(row.restores) : null, ...row.changes, row.message];
+  const commit = row.commitSubject && `${row.commitSubject} (${row.commitAuthor})`;
+  const lines = [row.restores ? words.restores(row.restores) : commit, ...row.changes, row.message];
   return (
     <>
       {lines.map(

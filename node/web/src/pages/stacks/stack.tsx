@@ -28,6 +28,7 @@ import { Ways } from "../services/service-upgrade.tsx";
 import { Compose } from "./stack-compose.tsx";
 import { DeleteStack, StopStack, stackWords, ToggleIsolation } from "./stack-dialogs.tsx";
 import { StackDomains } from "./stack-domains.tsx";
+import { StackGit } from "./stack-git.tsx";
 import { LatestRelease, Releases, releaseWords } from "./stack-releases.tsx";
 import { Webhooks, webhookWords } from "./stack-webhooks.tsx";
 
@@ -124,6 +125,7 @@ function Overview({ stack, services }: { stack: Environment; services: readonly 
     <div class="stack">
       <StackDomains services={services} />
       <Services services={services} />
+      {stack.gitSourceId && <StackGit key={stack.id} stack={stack} />}
       {stack.release && <h2 class="section">{releaseWords.title}</h2>}
       {stack.release && <Releases stack={stack} />}
     </div>
