@@ -54,6 +54,8 @@ HOMES = {
         "node/capabilities/domains/acme/dns_queries.py",
     ),
     "yaml": ("node/compose/syntax.py",),
+    "cronsim": ("node/model/cron.py",),
+    "zoneinfo": ("node/model/cron.py",),
     "bcrypt": ("node/auth/passwords.py",),
     "argon2": ("node/auth/passwords.py",),
     "cryptography": (

@@ -24,7 +24,7 @@ _GLUE = "\x1f"
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _COLOURS = {"good": "\x1b[32m", "moving": "\x1b[33m", "bad": "\x1b[31m", "alarm": "\x1b[1;31m"}
 _RESET = "\x1b[0m"
-_GOOD = frozenset({"active", "running", "alive", "ok", "upgraded", "completed"})
+_GOOD = frozenset({"active", "running", "alive", "ok", "upgraded", "completed", "succeeded"})
 _TROUBLES = frozenset({"down", "failed", "unknown", "stuck", "unhealthy", "degraded"})
 """The conditions of containers, services and stacks that need attention."""
 _PLAIN_STATES = frozenset({"active", "activating", "updating-active", "running", "starting", "stopped", "creating"})

@@ -240,7 +240,7 @@ def _waits_for_health(goal: Goal, row: Json) -> bool:
         return False
     if goal.may_be_unhealthy or goal.may_exit or goal.auto_rollback:
         return False
-    running = (each for each in row.get("instances") or () if each.get("state") == "running")
+    running = (each for each in _containers_in(goal, row) if each.get("state") == "running")
     return row.get("healthState") == "unhealthy" or any(map(lacks_health, running))
 
 
@@ -316,6 +316,8 @@ def _undo_hint(goal: Goal, row: Json) -> str:
 
 
 def _containers_in(goal: Goal, row: Json) -> tuple[Json, ...]:
+    if row.get("schedule"):
+        return ()  # They belong to its runs, which no change of the service waits for.
     return (row,) if goal.noun == "container" else tuple(row.get("instances") or ())
 
 
@@ -331,7 +333,7 @@ def _row_of(session: ApiSession, goal: Goal, **params: str) -> Json | None:
 
 
 def _count(row: Json) -> str:
-    if row.get("scale") is None:
+    if row.get("scale") is None or row.get("schedule"):
         return ""
     if is_global(row):
         running = count_running(row)

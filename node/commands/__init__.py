@@ -25,6 +25,7 @@ from node.commands.domain_certificates import *
 from node.commands.environments import *
 from node.commands.git_sources import *
 from node.commands.hosts import *
+from node.commands.job_runs import *
 from node.commands.key_rotations import *
 from node.commands.login_providers import *
 from node.commands.pull_tasks import *

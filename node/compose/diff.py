@@ -9,7 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from node.compose.project import HASH, ComposeService
-from node.compose.write import FIELDS_WITHOUT_KEY, domain_entry, launch_keys, rancher_keys, routing_keys
+from node.compose.write import FIELDS_WITHOUT_KEY, domain_entry, launch_keys, rancher_keys, routing_keys, schedule_keys
 from node.model import LaunchConfig, ServiceConfig, ServiceNetwork
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
@@ -50,6 +50,8 @@ def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]
     if wanted.sets_scale and old.scale != new.scale and not is_global(new.launch.labels):
         found.append(Difference("scale", old.scale, new.scale, "scale"))
     found += _differences(_routing(current), _routing(wanted), "route")
+    if old.schedule is not None and new.schedule is not None:
+        found += _differences(schedule_keys(old), schedule_keys(new), "route")
     if new.backup is not None:
         found += _differences(own_settings(old.backup, old.launch.labels), new.backup, "route", "backup.")
     return [*found, *_differences(_links(current), _links(wanted), "links")]
@@ -93,7 +95,8 @@ def _launches(config: ServiceConfig) -> dict[str, LaunchConfig]:
 
 def _immutable_fields(config: ServiceConfig) -> dict[str, Any]:
     sidekicks = sorted(each.name.lower() for each in config.sidekicks)
-    return {"kind": config.kind, "retain_ip": config.retain_ip, "sidekicks": sidekicks}
+    kind = config.kind if config.schedule is None else "scheduled job"
+    return {"kind": kind, "retain_ip": config.retain_ip, "sidekicks": sidekicks}
 
 
 def _updatable_fields(config: ServiceConfig, wanted: ServiceConfig) -> dict[str, Any]:

@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec.structs import replace
+
 from node.compose import values
 from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
 from node.compose.keys import read_keys, required
@@ -19,13 +21,20 @@ from node.compose.mounts import MountParser, read_devices, read_driver, read_gpu
 from node.compose.ports import read_exposed, read_ports
 from node.compose.project import HASH, IMAGES, SELECTORS, service_name
 from node.compose.traffic import read_kind, read_selector
-from node.model import HealthCheck, Quorum, ServiceKind, Ulimit
+from node.model import SCHEDULE_DEFAULTS, HealthCheck, Quorum, ServiceKind, Ulimit
+from node.model.cron import check_cron
 from node.model.hosts import NAME_LABEL
 from node.model.launch import CAPABILITIES
 from node.model.local_images import local_reference
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.rules.backups import BACKUP_LABEL, label_of, own_settings, read_schedule, without_inherited
+from node.state.rules.backups import (
+    BACKUP_LABEL,
+    label_of,
+    own_settings,
+    read_schedule,
+    without_inherited,
+)
 from node.state.rules.configs import MAX_SCALE
 from node.state.rules.options import is_alias
 
@@ -179,6 +188,11 @@ _RESERVATIONS: Converters = {
     "devices": ("device_requests", lambda value: read_gpus(value, implied=())),
 }
 _ENDPOINT_MODE: Converters = {"endpoint_mode": ("has_vip", lambda value: values.one_of("vip", "dnsrr")(value) == "vip")}
+_SCHEDULE: Converters = {
+    "schedule": ("cron", values.text),
+    "timezone": ("timezone", values.text),
+    "timeout": ("timeout_ms", values.milliseconds),
+}
 _STRATEGY: Converters = {
     **_same_name_keys("start_first", values.boolean),
     **_same_name_keys("batch_size", values.integer),
@@ -276,6 +290,7 @@ def read_entry(value: Value, rancher: Value | None, mounts: MountParser) -> Serv
     for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
         step(entry)
     _read_selectors(entry)
+    _read_schedule(entry)
     _warn_of_templates(entry)
     return entry
 
@@ -328,6 +343,23 @@ def _read_labels(entry: ServiceEntry) -> None:
         read_schedule(own_settings(None, entry.labels))
     except ValueError as error:
         raise (backup or entry.raw.get("labels", entry.value)).error(str(error)) from None
+
+
+def _read_schedule(entry: ServiceEntry) -> None:
+    settings = read_keys(entry.raw.get("x-corral"), "service.x-corral")
+    given = {name: convert(settings[key]) for key, (name, convert) in _SCHEDULE.items() if key in settings}
+    if not given:
+        return
+    where = entry.places["schedule"] = settings.get("schedule", entry.raw["x-corral"])
+    schedule = entry.service["schedule"] = replace(SCHEDULE_DEFAULTS, **given)
+    try:
+        check_cron(schedule.cron, schedule.timezone)
+    except ValueError as error:
+        raise where.error(str(error)) from None
+    if entry.service.get("scale") == 0:
+        raise entry.places["scale"].error("a scheduled job has no scale: `node compose stop` suspends it")
+    if entry.service.get("scale", 1) == 1:
+        entry.service["scale"] = 0
 
 
 def _read_selectors(entry: ServiceEntry) -> None:

@@ -105,6 +105,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
         **_honoured("domains", "each `NAME[:PORT][/PATH]`, or a mapping with options"),
         **_honoured("secrets", "secrets for which `$${secret:NAME}` stands too, also in the files that it mounts"),
         **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
+        **_honoured("schedule timezone timeout", "a scheduled job, and the time limit of a run: docs/services.md"),
     },
     "service.x-corral.domains": {
         **_honoured("domain", "`NAME[:PORT][/PATH]`"),

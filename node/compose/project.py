@@ -46,8 +46,8 @@ SELECTORS = {
 """Maps each label that sets a selector in compose files to the ServiceConfig field that stores it."""
 TARGET_LABEL = "io.rancher.loadbalancer.target."
 """Prefix of the label that holds the `ports` of a balancer's link; the target's name follows it."""
-ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external", "backup")
-"""The ServiceConfig fields that `up` applies without --upgrade: a service's traffic, and its backup settings."""
+ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external", "backup", "schedule")
+"""The ServiceConfig fields that `up` applies without --upgrade: a service's traffic, backup settings and schedule."""
 
 NameLookup = Callable[[int], str | None]
 """Returns the name of the resource with a given id, or None if it is gone."""

@@ -51,6 +51,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
+from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.secret_references import UnsupportedReferenceError, check_references
 from node.state.rules.single_writer import contested_volume, shared_volume_warning
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
@@ -131,6 +132,8 @@ class UnitResolver:
         for each in unit if len(unit) > 1 else ():
             if each.kind != "service" or _selects_only(each):
                 raise each.value.key_error(f"{each.raw['image'].text()} cannot have a sidekick, or be one")
+            if "schedule" in each.service:
+                raise each.value.key_error("a scheduled job cannot have a sidekick, or be one: use a named volume")
         if primary.kind == "loadBalancerService":
             primary.service["balancer"], routes = read_balancer(primary.raw, self._target)
             # Since Rancher 1.2 only rules lead to services.
@@ -290,6 +293,8 @@ class UnitResolver:
             if self._is_missing(name, each):
                 continue
             other = self._find(name, each)
+            if "schedule" in other.service:
+                raise each.error(f"nothing can wait for the scheduled job {other.name}: take it out of depends_on")
             if condition == "completed":
                 other.labels.setdefault(START_ONCE, "true")
             if self.primary[other] is not self.primary[entry]:
@@ -329,6 +334,7 @@ def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeSer
         launch = _launch(primary)
         config = ServiceConfig(launch=launch, sidekicks=sidekicks, domains=read_domains(primary.raw, launch), **fields)
         check_scale(config.scale)
+        check_scheduled_job(config)
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
@@ -383,7 +389,13 @@ def _without_containers(entry: ServiceEntry, fields: Mapping[str, Any]) -> Servi
             each.warn(f"{key} of {what} is ignored: it has no containers")
     labels = {name: value for name, value in entry.labels.items() if name != HASH}
     launch = labels_only(entry.kind, LaunchConfig(image_uuid="", labels=labels))
-    dropped = ("scale", "retain_ip", "depends_on", *(() if KINDS[entry.kind].has_containers else ("has_vip",)))
+    dropped = (
+        "scale",
+        "retain_ip",
+        "depends_on",
+        "schedule",
+        *(() if KINDS[entry.kind].has_containers else ("has_vip",)),
+    )
     kept = {name: value for name, value in fields.items() if name not in dropped}
     return ServiceConfig(scale=0, launch=launch, domains=read_domains(entry.raw, launch), **kept)
 

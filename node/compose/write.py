@@ -131,12 +131,23 @@ def _entries(stack: str, service: ComposeService, together: Collection[str]) -> 
     if config.backup is not None:
         labels = without_backup_labels(own.pop("labels", {})) | labels
         own["x-corral"] = {"backup": _sorted(config.backup), **own.get("x-corral", {})}
+    if config.schedule is not None:
+        own["x-corral"] = schedule_keys(config) | own.get("x-corral", {})
     if labels:
         own["labels"] = own.get("labels", {}) | labels
     if config.domains:
         own["x-corral"] = {"domains": [domain_entry(each) for each in config.domains], **own.get("x-corral", {})}
     found = {config.name: own} | {each.name: launch_keys(config, each.launch) for each in config.sidekicks}
     return {name: {key: keys[key] for key in _FIRST if key in keys} | keys for name, keys in found.items()}
+
+
+def schedule_keys(config: ServiceConfig) -> Keys:
+    """Return the keys of `x-corral` that give a service's schedule; none if it is no scheduled job."""
+    if (schedule := config.schedule) is None:
+        return {}
+    seconds, rest = divmod(schedule.timeout_ms, 1000)
+    timeout = f"{schedule.timeout_ms}ms" if rest else f"{seconds}s"
+    return {"schedule": schedule.cron, "timezone": schedule.timezone, "timeout": timeout}
 
 
 def domain_entry(domain: Domain) -> str | Keys:
@@ -289,7 +300,8 @@ def _rancher_entries(service: ComposeService) -> dict[str, Keys]:
     config = service.config
     values = {key: getattr(config, field) for key, (field, _) in SERVICE_KEYS.items()}
     values["metadata"] = _sorted({key: each for key, each in config.metadata.items() if key != HASH})
-    own = {key: each for key, each in values.items() if each or (key == "scale" and runs_containers(config))}
+    has_scale = runs_containers(config) and config.schedule is None
+    own = {key: each for key, each in values.items() if each or (key == "scale" and has_scale)}
     others = {each.name: keys for each in config.sidekicks if (keys := rancher_keys(each.launch))}
     return {config.name: own | rancher_keys(config.launch) | routing_keys(service), **others}
 

@@ -146,9 +146,10 @@ class LeaderLoop:
             return 0
         is_upgrading = state.cluster.upgrade is not None and state.cluster.upgrade.is_moving
         is_busy = is_upgrading or planned.commands or planned.failures or commands
+        timer = max(MIN_INTERVAL, self._planner.next_timer_in(self._now_ms()))
         if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
-            return IDLE_INTERVAL
-        return min(BUSY_INTERVAL, max(MIN_INTERVAL, now + next_down_in(ages, lost) - trio.current_time()))
+            return min(IDLE_INTERVAL, timer)
+        return min(BUSY_INTERVAL, timer, max(MIN_INTERVAL, now + next_down_in(ages, lost) - trio.current_time()))
 
     def _find_dead(self, state: State, now: float) -> Mapping[NodeId, float]:
         """Return the dead nodes, and since when.

@@ -25,6 +25,7 @@ from node.model.pull_tasks import *
 from node.model.redeploys import *
 from node.model.results import *
 from node.model.row import *
+from node.model.schedules import *
 from node.model.second_factors import *
 from node.model.secrets import *
 from node.model.self_upgrade import *

@@ -13,6 +13,7 @@ from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.row import StatefulRow
+from node.model.schedules import JobRun, Schedule
 from node.model.traffic import BalancerConfig, Domain, ExternalTarget
 from node.model.upgrades import LaunchVersion, RollingRestart, ToServiceUpgrade, Upgrade, UsualPace
 
@@ -105,6 +106,8 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     While a service has None here, its `corral.backup` labels apply instead.
     """
     networks: Annotated[tuple[ServiceNetwork, ...] | None, Since(5)] = None
+    schedule: Annotated[Schedule | None, Since(5)] = None
+    """Makes the service a scheduled job (node.state.tables.job_runs).  It can be changed, but not added or removed."""
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -200,3 +203,18 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """
     backup_changed_at: Annotated[int, Since(5)] = 0
     """When `backup` last changed.  A new schedule is not overdue for the time before."""
+    runs: Annotated[tuple[JobRun, ...], Since(5)] = ()
+    """The last runs of a scheduled job, oldest first.  Only the last can be open."""
+    due_after: Annotated[int, Since(5)] = 0
+    """The time up to which the due times of `schedule` have had their run, or need none."""
+
+    @property
+    def open_run(self) -> JobRun | None:
+        """The run of a scheduled job that has not ended, if any."""
+        return self.runs[-1] if self.runs and self.runs[-1].ended is None else None
+
+    @property
+    def failed_run(self) -> JobRun | None:
+        """The last run of a scheduled job that has ended, if it has failed."""
+        last = next((each for each in reversed(self.runs) if each.ended is not None), None)
+        return last if last is not None and last.message else None

@@ -44,6 +44,7 @@ from node.state.tables import (
     git_sources as git_sources,
     health as health,
     hosts as hosts,
+    job_runs as job_runs,
     key_rotations as key_rotations,
     keys as keys,
     login_providers as login_providers,

@@ -11,6 +11,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from node.model import UNRESOLVED, Container, ImageBuild, LaunchConfig, RefusedError, Service
+from node.state.jobs import launch_of_run
 from node.state.launch_history import with_builds
 from node.state.txn import Txn
 from node.state.units import launches_of
@@ -40,7 +41,8 @@ def is_current_version(service: Service, row: Container) -> bool:
     upgrade = service.upgrade
     if upgrade is not None and upgrade.made(row.create_index) != upgrade.made(service.create_index + 1):
         return False
-    return row.desired != "removed" and row.launch in launches_of(service.launch, service.sidekicks)
+    launch = service.launch if service.schedule is None else launch_of_run(service.launch)
+    return row.desired != "removed" and row.launch in launches_of(launch, service.sidekicks)
 
 
 def pin_build(txn: Txn, row: Container) -> None:

@@ -14,11 +14,18 @@ from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 
 START_ONCE = "io.rancher.container.start_once"
+RUNNABLE_STATES = frozenset(state for state, traits in STATE_TRAITS.items() if traits.runs and state != "activating")
+"""The states in which a scheduled job begins runs.  While it is activating, it may wait for its dependencies."""
 
 
 def runs_once(launch: LaunchConfig) -> bool:
     """Whether a launch config has the `start_once` label, so that its container is not restarted after completing."""
     return launch.labels.get(START_ONCE) == "true"
+
+
+def launch_of_run(launch: LaunchConfig) -> LaunchConfig:
+    """Return the launch config for a run of a scheduled job whose service has `launch`."""
+    return msgspec.structs.replace(launch, labels={**launch.labels, START_ONCE: "true"}, start_on_create=True)
 
 
 def is_job(row: Container) -> bool:

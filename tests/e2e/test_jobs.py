@@ -57,3 +57,28 @@ def test_jobs_run_once(batch: Cluster) -> None:
     eventually(lambda: runs(batch).keys() == once.keys(), "the new containers are gone")
     assert runs(batch) == once
     assert [row["state"] for row in jobs(batch)] == ["stopped", "stopped", "stopped", "running"]
+
+
+def test_scheduled_job_runs_on_request_and_when_due_and_keeps_data_and_logs(cluster: Cluster) -> None:
+    line = "sh -c 'echo x >>/data/runs; n=$(wc -l </data/runs); echo run $n; test $n -gt 1 || exit 3'"
+    options = (
+        "--create-stack",
+        "--schedule",
+        "0 0 29 2 *",
+        "--timezone",
+        "Europe/Berlin",
+        "--volume",
+        "cron_runs:/data",
+    )
+    cluster.node("h1", "service", "create", "cron/count", "busybox:latest", *options, "--command", line)
+    try:
+        failed = cluster.lab.exec("h2", ["node", "service", "run", "cron/count"], check=False)
+        assert (failed.returncode, "exited with code 3" in failed.stderr, "run 1\n" in failed.stderr) == (1, True, True)
+        cluster.node("h1", "service", "update", "cron/count", "--schedule", "* * * * *")
+        eventually(lambda: service(cluster, "count")["condition"] == "ok", "the next run has succeeded", timeout=80)
+        *_, second, first = service(cluster, "count")["runs"]
+        assert (first["dueTS"], second["dueTS"] % 60_000) == (None, 0)
+        assert [cluster.node("h1", "logs", run["instanceId"]) for run in (first, second)] == ["run 1\n", "run 2\n"]
+    finally:
+        cluster.node("h1", "stack", "rm", "cron", "--yes")
+        cluster.node("h1", "volume", "rm", "cron_runs", "--yes", check=False)

@@ -63,12 +63,17 @@ def newest_of_slots(state: State) -> list[Container]:
 
 def check_slots(state: State) -> None:
     """No slot has two containers that are to stay, unless they are the old and the new one of an upgrade, or one moves
-    to another host."""
+    to another host.  A scheduled job keeps one for each run, of which only that of the open run is to run."""
     staying: dict[tuple[int, int | None], list[Container]] = {}
     for row in state.containers.values():
         if row.service_id is not None and not row.sidekick and row.desired != "removed" and row.removed is None:
             staying.setdefault((row.service_id, row.number), []).append(row)
     for slot, rows in staying.items():
+        if (service := state.services[slot[0]]).schedule is not None:
+            assert {row.id for row in rows} <= {run.container_id for run in service.runs}, f"no run has it: {slot}"
+            wanted = {row.id for row in rows if row.desired == "running"}
+            assert wanted <= {service.open_run and service.open_run.container_id}, f"its run has ended: {slot}"
+            continue
         hosts = {row.id: row.host_id for row in rows}
         moving = [row for row in rows if hosts.get(row.replaces or 0, row.host_id) != row.host_id]
         _each_once((row.replaces for row in moving), "replacement")

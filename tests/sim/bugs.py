@@ -32,6 +32,7 @@ DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
 SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
+RUNS, RUN_PLANS = "node.state.tables.job_runs", "node.plan.leader.services.job_runs"
 RELAY, TREE = "protocol.raft.relay", ("tree",)
 SELF_UPGRADE, LOST_MAJORITY = ("self-upgrade",), ("recovery",)
 
@@ -1672,6 +1673,28 @@ BUGS: tuple[Bug, ...] = (
         " or last_heard < (other.since or 0) + REPORT_DELAY_MS",
         "",
         ("twins",),
+    ),
+    *(
+        Bug(name, module, old, new, ("schedules",))
+        for name, module, old, new in (
+            ("due time of a deposed leader runs again", RUNS, "if command.due <= row.due_after:", "if False:"),
+            ("every missed due time is caught up", RUNS, "max(command.due, txn.at)", "command.due"),
+            ("run begins while another is open", RUNS, "if row.open_run is not None:", "if False:"),
+            (
+                "run begins before the last container has stopped",
+                RUN_PLANS,
+                "if running := [",
+                "if running := [] and [",
+            ),
+            ("leader sleeps through the due time", RUN_PLANS, "plan.timers[service.id] = due", "pass"),
+            ("stopped job catches up", "node.state.tables.services", 'action == "activate" and', "False and"),
+            (
+                "upgrade removes the container of a run",
+                "node.state.tables.upgrades",
+                " if service.schedule is None else ()",
+                "",
+            ),
+        )
     ),
 )
 

@@ -10,7 +10,7 @@ from tests.sim.faults import Scenario
 SCENES = (
     *("cluster", "group", "tree", "gossip", "disk", "state", "services"),
     *("entry", "limits", "subsystems", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
-    *("claims", "twins"),
+    *("claims", "twins", "schedules"),
 )
 
 
@@ -49,6 +49,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "moves": _play_moves,
         "claims": _play_moves,
         "twins": _play_twins,
+        "schedules": _play_schedules,
         "self-upgrade": _play_self_upgrade,
     }
     with quiet("corral", "trio"):
@@ -173,6 +174,14 @@ def _play_twins(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.twins_scene import TwinsStory
 
     story = TwinsStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_schedules(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.schedules_scene import SchedulesStory
+
+    story = SchedulesStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

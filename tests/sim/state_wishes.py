@@ -147,7 +147,7 @@ PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecr
 """Made by the planners and agents of the scene, and by a confused leader: people do not ask for them."""
 _ELSEWHERE = (
     *("authority", "state_backups", "catalog", "self_upgrade", "control_plane", "domain_certificates"),
-    *("alerts", "git_sources", "key_rotations", "swarm"),
+    *("alerts", "git_sources", "job_runs", "key_rotations", "swarm"),
     *("login_providers", "clouds", "redeploys", "releases", "second_factors", "volume_backups", "volume_moves"),
 )
 ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)
@@ -252,8 +252,8 @@ _SIMPLE: dict[Any, Callable[[Random], Any]] = {
 
 @cache
 def _fields(kind: Any) -> tuple[Any, ...]:
-    """The CA is never rotated here, so its step keeps the default."""
-    return tuple(field for field in msgspec.structs.fields(kind) if field.name != "ca_step")
+    """The CA is never rotated here, so its step keeps the default.  Scheduled jobs have a scene of their own."""
+    return tuple(field for field in msgspec.structs.fields(kind) if field.name not in ("ca_step", "schedule"))
 
 
 @cache

@@ -146,7 +146,7 @@ def test_each_command_takes_effect_in_some_scene() -> None:
     elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
     missing = without_effect(COMMANDS - elsewhere, (short(seed, scene="state") for seed in (*RARE_SEEDS, *range(200))))
     assert not missing, "see FIELDS and OFTEN in tests/sim/state_wishes.py"
-    scenes = ("subsystems", "services", "entry", "self-upgrade", "moves", "releases")
+    scenes = ("subsystems", "services", "entry", "self-upgrade", "moves", "releases", "schedules")
     missing = without_effect(elsewhere, (short(seed, scene=scene) for seed in range(20) for scene in scenes))
     assert not missing, "see SUBSYSTEMS in tests/sim/subsystems_scene.py"
 
@@ -190,6 +190,11 @@ def test_volume_has_one_home_and_one_server_whatever_operations_coincide(seed: i
 @pytest.mark.parametrize("seed", range(30))
 def test_twins_on_two_hosts_never_overlap_however_late_a_start_is_reported(seed: int) -> None:
     assert played(short(seed, scene="twins")).failure is None
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_scheduled_job_runs_once_for_each_due_time_whoever_leads(seed: int) -> None:
+    assert played(short(seed, scene="schedules")).failure is None
 
 
 @pytest.mark.parametrize("seed", range(3))

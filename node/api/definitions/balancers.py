@@ -11,6 +11,7 @@ from node.api.definitions.balancer_status import BALANCER_STATUS
 from node.api.definitions.common import RowsOf, api_name
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
+from node.api.definitions.job_runs import JOB_FIELDS, RUN_ACTION
 from node.api.definitions.services import SERVICE, find_of_kind
 from node.api.definitions.upgrades import upgrade_command
 from node.commands import AnyCommand, CreateService, UpdateService, UpgradeService
@@ -176,6 +177,7 @@ def _adapt_action(action: Action) -> Action:
 
 
 _OMITTED_FIELDS = (
+    *JOB_FIELDS,
     "backup",
     "domains",
     "domainOptions",
@@ -208,7 +210,7 @@ LOAD_BALANCER_SERVICE = replace(
         ),
     },
     files=(*SERVICE.files, BALANCER_STATUS),
-    actions=tuple(map(_adapt_action, SERVICE.actions)),
+    actions=tuple(_adapt_action(action) for action in SERVICE.actions if action is not RUN_ACTION),
     rows=RowsOf("services", lambda row: row.kind == "loadBalancerService"),
     find=find_of_kind("loadBalancerService"),
     values=_values,

@@ -30,6 +30,7 @@ from node.api.definitions.domain_options import OPTIONS_FIELD, requested_domains
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.expose_maps import maps_of_service
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
+from node.api.definitions.job_runs import JOB_FIELDS, RUN_ACTION, job_values, requested_schedule
 from node.api.definitions.launch import (
     labels_of,
     launch_config_values,
@@ -63,7 +64,7 @@ from node.state.service_states import STATE_TRAITS, states_allowing
 from node.state.traffic.domains import format_domain, format_options
 from node.state.units import MAX_SIDEKICKS
 
-_CONFIGS = ("launch", "networks", "sidekicks")
+_CONFIGS = ("launch", "networks", "schedule", "sidekicks")
 _API_NAMES = {
     **{field: name for field in ServiceConfig.__struct_fields__ if (name := api_name(field)) not in _CONFIGS},
     "has_vip": "assignServiceIpAddress",
@@ -122,6 +123,7 @@ def _values(call: Call, row: Service) -> Values:
     return {
         **{name: getattr(row, field) for field, name in _API_NAMES.items()},
         **values,
+        **job_values(row),
         "anonymousVolumes": anonymous_paths(containers_of(call, row)) or None,
         "condition": condition,
         "createIndex": row.create_index or None,
@@ -165,6 +167,7 @@ def _create(call: Call, data: Input) -> Creation:
         "pace": pace_of(data.get("upgradePace")),
         "domains": requested_domains(call, data, launch),
         "networks": networks_of(data),
+        "schedule": requested_schedule(data),
     }
     return Creation(msgspec.convert(fields | given, CreateService))
 
@@ -190,6 +193,7 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         fields["networks"] = networks_of(data)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
         fields["skip_dependencies"] = data["skipDependencies"] or ()
+    fields["schedule"] = requested_schedule(data, row.schedule)
     return msgspec.convert({"id": row.id, **fields}, UpdateService)
 
 
@@ -219,6 +223,7 @@ SERVICE = Definition(
     plural="services",
     fields={
         **common_fields(SERVICE_STATES),
+        **JOB_FIELDS,
         "anonymousVolumes": define(
             "array[string]", NULLABLE, description="the paths at which the containers have anonymous volumes with data"
         ),
@@ -337,6 +342,7 @@ SERVICE = Definition(
             command=lambda call, row, data: DeactivateService(id=row.id),
         ),
         *UPGRADE_ACTIONS,
+        RUN_ACTION,
         _immediate_action("addservicelink", "addRemoveServiceLinkInput", add_link),
         _immediate_action("removeservicelink", "addRemoveServiceLinkInput", remove_link),
         _immediate_action("setservicelinks", "setServiceLinksInput", set_links),
@@ -378,7 +384,7 @@ def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
 
 _CONTAINER_RELATED_FIELDS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
-    *("backup", "domainWarnings", "networks"),
+    *("backup", "domainWarnings", "networks", *JOB_FIELDS),
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
     "upgradePace",
 )
@@ -390,7 +396,7 @@ DNS_SERVICE = replace(
     fields={name: spec for name, spec in SERVICE.fields.items() if name not in _CONTAINER_RELATED_FIELDS},
     links=tuple(link for link in SERVICE.links if link not in _CONTAINER_RELATED_LINKS),
     files=(),
-    actions=tuple(action for action in SERVICE.actions if action is not SERVICE_LOG_ACTION),
+    actions=tuple(action for action in SERVICE.actions if action not in (SERVICE_LOG_ACTION, RUN_ACTION)),
     rows=RowsOf("services", lambda row: row.kind == "dnsService"),
     find=find_of_kind("dnsService"),
     create=lambda call, data: Creation(create_without_containers(call, data, "dnsService")),

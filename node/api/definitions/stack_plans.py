@@ -150,7 +150,8 @@ def _fill(
             *(shared if is_named else ()),
         ]
         change, differences = _change(before, after, row, objections) if is_named else ("unnamed", [])
-        scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
+        has_scale = runs_containers(row) and not is_global(row.launch.labels) and row.schedule is None
+        scale = row.scale if has_scale else None
         plan.services.append(
             {"name": row.name, "scale": scale, "change": change, "differences": differences}
             | _requested_access(row, objections, foreign)

@@ -54,6 +54,8 @@ def service_condition(call: Call, service: Service) -> Condition:
         if service.state in ("inactive", "removed"):
             return "stopped"
         return "stuck" if any(container_condition(call, row) == "unknown" for row in rows) else "changing"
+    if service.schedule is not None and service.state in _STEADY_STATES:
+        return "failed" if service.failed_run else "stuck" if service.open_run and service.open_run.message else "ok"
     units: dict[str, Condition] = {}
     for row in rows:
         if row.desired == "running" or row.job_stop == "by-hand":
@@ -77,6 +79,8 @@ def _outage_condition(call: Call, rows: Sequence[Container], worst: Condition) -
 
 def describe_failure(call: Call, service: Service) -> str | None:
     """Describe the service's first container whose condition is `failed` or `unknown`; None if there is none."""
+    if (run := service.failed_run or service.open_run) is not None:
+        return f"run {run.number}: {run.message}" if run.message else None
     for row in _containers_of(call, service):
         match container_condition(call, row):
             case "failed":

@@ -74,8 +74,8 @@ class StackView:
         return found
 
     def present(self, service: Service) -> list[Container]:
-        """Return the containers of a service's present version that are meant to run."""
-        rows = self.containers[service.id]
+        """Return the containers of a service's present version that are meant to run, except those of job runs."""
+        rows = self.containers[service.id] if service.schedule is None else ()
         return [row for row in rows if row.desired == "running" and is_current_version(service, row)]
 
 

@@ -9,6 +9,7 @@ import click
 from node.cli.balancer_reloads import wait_for_domains_of
 from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
+from node.cli.commands.job_runs import note_next_run, run, runs, schedule_fields, schedule_options
 from node.cli.commands.service_links import link, unlink
 from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
@@ -40,7 +41,6 @@ HINTS = {
     "exec": "exec STACK/NAME COMMAND",
     "logs": "logs STACK/NAME",
     "ps": "container ls --service STACK/NAME",
-    "run": "service create STACK/NAME IMAGE",
     "stats": "stats STACK/NAME",
 }
 """The command to suggest for each subcommand that users may expect but this group lacks."""
@@ -91,6 +91,8 @@ def scale_of(row: Json) -> str:
     """Return a service's number of containers as `running/desired`."""
     if row.get("scale") is None:
         return "-"
+    if row.get("schedule"):
+        return "scheduled"
     return f"{count_running(row)}/{'hosts' if is_global(row) else row.get('scale')}"
 
 
@@ -171,6 +173,7 @@ def _stack_id(session: ApiSession, name: str) -> str:
         "node service create web/api example/api --scale 3 --health-port 8080 --health-path /ping",
         "node service create shop/web example/shop --domain shop.example.com:8000",
         "node service create ops/agent example/agent --global",
+        "node service create shop/report example/report --schedule '30 2 * * *' --timezone Europe/Berlin",
         "node service create shop/workers rancher/none --selector-container role=worker",
     ),
 )
@@ -190,6 +193,7 @@ def _stack_id(session: ApiSession, name: str) -> str:
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @click.option("--description", help="Description.")
 @selector_options()
+@schedule_options()
 @launch_options()
 @wait_options()
 @connection_options(env=False)
@@ -208,6 +212,9 @@ def create(
     description: str | None,
     selector_link: str | None,
     selector_container: str | None,
+    schedule: str | None,
+    timezone: str | None,
+    run_timeout: str | None,
     no_start: bool,
     **launch: Any,
 ) -> None:
@@ -223,7 +230,7 @@ def create(
     body |= {"retainIp": True} if retain_ip else {}
     body |= {"domains": domains} if domains else {}
     body |= {"assignServiceIpAddress": True} if vip else {}
-    body |= selector_fields(selector_link, selector_container)
+    body |= selector_fields(selector_link, selector_container) | schedule_fields(schedule, timezone, run_timeout)
     made = create_in_stack(session, "service", stack, body, may_create=create_stack)
     _warn_of_shared_volume(session, stack, body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
@@ -233,6 +240,7 @@ def create(
     wait_for_domains_of(session, [made["id"]])
     session.printer.one(made, f"{made['id']}  {name}")
     announce_domains(session, made)
+    note_next_run(session, made)
 
 
 def _warn_of_shared_volume(session: ApiSession, stack: str, body: Json) -> None:
@@ -332,12 +340,14 @@ def inspect(session: ApiSession, service: str) -> None:
         "node service update shop/api --vip",
         "node service update shop/api --no-vip",
         "node service update shop/web --selector-link tier=db",
+        "node service update shop/report --schedule '0 4 * * MON' --run-timeout 3h",
         "node service update shop/legacy --external 192.0.2.7 --external 192.0.2.8",
     ),
 )
 @click.argument("service", shell_complete=complete_names("service"))
 @click.option("--vip/--no-vip", default=None, help=VIP_HELP)
 @selector_options()
+@schedule_options()
 @click.option(
     "--external",
     "targets",
@@ -354,6 +364,9 @@ def update(
     vip: bool | None,
     selector_link: str | None,
     selector_container: str | None,
+    schedule: str | None,
+    timezone: str | None,
+    run_timeout: str | None,
     targets: tuple[str, ...],
 ) -> None:
     """Change a service without replacing its containers.
@@ -362,6 +375,7 @@ def update(
     service upgrade`.
     """
     fields = selector_fields(selector_link, selector_container) | external_fields(targets)
+    fields |= schedule_fields(schedule, timezone, run_timeout)
     if vip is None and not fields:
         raise click.UsageError("give an option, such as --vip; `node service upgrade` changes the containers")
     found = session.find("service", service)
@@ -373,6 +387,7 @@ def update(
         session.note("only a service with containers in the managed network gets a stable address")
     has = f"the stable address {row['vip']}" if row.get("vip") else "no stable address"
     session.printer.one(row, f"updated {found.names[0]}" if vip is None else f"{found.names[0]} has {has}")
+    note_next_run(session, row)
 
 
 def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
@@ -497,5 +512,5 @@ def remove_services(session: ApiSession, found: Sequence[NamedRow], names: Seque
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
 
 
-for _each in (explain, link, unlink, *COMMANDS):
+for _each in (explain, link, unlink, run, runs, *COMMANDS):
     command.add_command(_each)

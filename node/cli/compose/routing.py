@@ -2,8 +2,8 @@
 
 Routing fields (node.compose.project.ROUTING) decide how traffic reaches a service: its public domains, its label
 selectors, its virtual IP, and the settings of a load balancer or of an external service (a name for outside addresses).
-A port rule tells a load balancer to which service it forwards a port, host name and path. The backup settings are
-among these fields, because they too change without new containers.
+A port rule tells a load balancer to which service it forwards a port, host name and path. The backup settings and
+a job's schedule are among these fields, because they too change without new containers.
 """
 
 from collections.abc import Callable, Mapping
@@ -13,7 +13,16 @@ import msgspec
 
 from node.api.calls.ids import parse_id
 from node.compose.project import ComposeService
-from node.model import BalancerConfig, ExternalTarget, HealthCheck, PortRule, ServiceConfig, ServiceNetwork, Stickiness
+from node.model import (
+    BalancerConfig,
+    ExternalTarget,
+    HealthCheck,
+    PortRule,
+    Schedule,
+    ServiceConfig,
+    ServiceNetwork,
+    Stickiness,
+)
 from node.state.traffic.domains import format_domain, format_options, parse_domain, with_options
 
 Json = dict[str, Any]
@@ -40,6 +49,8 @@ def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Js
         "selectorLink": config.selector_link,
         "selectorContainer": config.selector_container,
     }
+    if (schedule := config.schedule) is not None:
+        body["schedule"] = {"cron": schedule.cron, "timezone": schedule.timezone, "timeoutMillis": schedule.timeout_ms}
     if (external := config.external) is not None:
         body["externalIpAddresses"], body["hostname"] = list(external.addresses), external.hostname
         body["healthCheck"] = msgspec.to_builtins(external.health_check)
@@ -71,6 +82,7 @@ def routing_fields(row: Json) -> dict[str, Any]:
     return {
         "has_vip": bool(row.get("assignServiceIpAddress")),
         "backup": row.get("backup"),
+        "schedule": _schedule(row["schedule"]) if row.get("schedule") else None,
         "networks": tuple(map(_network, row.get("networks") or ())),
         "domains": with_options(map(parse_domain, row.get("domains") or ()), row.get("domainOptions") or {}),
         "selector_link": row.get("selectorLink") or "",
@@ -84,6 +96,10 @@ def networks_body(config: ServiceConfig) -> Json:
     """Return the `networks` field of an API request."""
     own = config.networks
     return {"networks": [{"name": one.name, "sharedName": one.shared_name, "internal": one.is_internal} for one in own]}
+
+
+def _schedule(body: Json) -> Schedule:
+    return Schedule(cron=body["cron"], timezone=body["timezone"], timeout_ms=body["timeoutMillis"])
 
 
 def _network(body: Json) -> ServiceNetwork:

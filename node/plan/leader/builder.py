@@ -109,6 +109,8 @@ class PlanBuilder:
         self.scheduler = Scheduler(state, self.allocations)
         self.jobs = AwaitedJobs(state)
         """An index of the run-once services whose completion other services wait for."""
+        self.timers: dict[int, int] = {}
+        """Service id → when to plan the service again even if nothing changes, in epoch milliseconds."""
         self.was_truncated = False
         """Whether a command had no room in the plan."""
         self._replaced: Counter[tuple[int | None, int | None]] | None = None

@@ -6,6 +6,7 @@ Changes are found by comparing successive states row by row, so none is missed. 
 
 from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
+from math import inf
 from random import Random
 
 import msgspec
@@ -89,6 +90,8 @@ class Planner:
         """Hosts whose Docker has been silent for too long."""
         self._lost: frozenset[NodeId] = frozenset()
         """`ClusterView.lost` of the last round.  A host whose daemon died first becomes lost with no row change."""
+        self._timers: dict[int, int] = {}
+        """The `PlanBuilder.timers` of earlier rounds that have not expired."""
         self._resync_at = self._purge_at = self._balance_at = 0
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
@@ -103,6 +106,10 @@ class Planner:
             return False
         hosts = (host for host in state.hosts.values() if host.removed is None)
         return not any(host.node in dead or _has_deadline(host) for host in hosts)
+
+    def next_timer_in(self, now: int) -> float:
+        """Return the seconds until a scheduled job is due or reaches its time limit; infinity if there is none."""
+        return (min(self._timers.values(), default=inf) - now) / 1000
 
     def round(self, state: State, view: ClusterView, now: int, rng: Random) -> Round:
         """Run `steps` to completion without yielding, and return its result."""
@@ -139,6 +146,7 @@ class Planner:
                 yield from _isolated(plan, "balance", plan_balance(plan))
         finally:
             self._last_placed = plan.reserved
+            self._timers |= {each: at for each, at in plan.timers.items() if at > now}
             plan.close()
         more = bool(self._services or self._unplaced)
         if not more:
@@ -162,6 +170,8 @@ class Planner:
         if given_up - self._given_up:
             self._services.add(_services_on(state, given_up - self._given_up))
         self._given_up = given_up
+        self._services.add(each for each, at in self._timers.items() if at <= now)
+        self._timers = {each: at for each, at in self._timers.items() if at > now}
         if _is_due(self._resync_at, now, RESYNC_INTERVAL_MS):
             self._services.add_all(state.services)
             self._unplaced.free()

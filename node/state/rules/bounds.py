@@ -55,7 +55,7 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     GitSource: frozenset({"deployments"}),
     Host: frozenset({"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volumes"}),
     PullTask: frozenset({"hosts"}),
-    Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),
+    Service: frozenset({"builds", "launch_history", "retained", "runs", "skip_dependencies", "upgrade"}),
     Stack: frozenset({"previous", "redeploy", "releases", "warnings"}),
 }
 """Row type → fields that are exempt from the limits.

@@ -17,7 +17,7 @@ MAX_NAMED = 8
 
 
 def check_dependencies(txn: Txn, row: Service) -> None:
-    """Raise RefusedError if a service's dependencies are too many, have invalid names or form a cycle.
+    """Raise RefusedError if a service's dependencies are too many, are invalid or form a cycle.
 
     `row` must already be written to `txn`. Only cycles through `row` are searched, since there was none before.
     """
@@ -29,6 +29,11 @@ def check_dependencies(txn: Txn, row: Service) -> None:
             check_name(name, "service in dependsOn")
     except RefusedError as error:
         raise RefusedError(error.refused.code, error.refused.message, "dependsOn") from None
+    for name in sorted(row.depends_on):
+        other = txn.table(Service).get(txn.named.services.get((row.stack_id, name.lower()), 0))
+        if other is not None and other.schedule is not None:
+            message = f"nothing can wait for the scheduled job {other.name}: take it out of dependsOn"
+            raise RefusedError("InvalidReference", message, "dependsOn")
     if (cycle := _find_cycle(txn, row)) is not None:
         message = f"each would wait for the other: {' → '.join(cycle)}; take one out of dependsOn"
         raise RefusedError("InvalidReference", message, "dependsOn")

@@ -38,7 +38,7 @@ from node.model import (
 )
 from node.state.builds import build_for, is_current_version, pin_build
 from node.state.handlers import handles
-from node.state.jobs import kind_of_stop, should_auto_remove
+from node.state.jobs import kind_of_stop, launch_of_run, should_auto_remove
 from node.state.resources.addresses import container_subnet, next_address
 from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import capacity_of, reserved_by, reserved_on
@@ -165,6 +165,10 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         replaces=command.replaces,
         ready_port=min(readiness_ports(stack, service), default=None),
     )
+    if service.schedule is not None:
+        row = msgspec.structs.replace(row, launch=launch_of_run(row.launch), desired="running")
+        run = msgspec.structs.replace(service.runs[-1], container_id=row.id, message="")
+        service = msgspec.structs.replace(service, runs=(*service.runs[:-1], run))
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
     if command.keeps_primary:
         return _renew_sidekicks(txn, command, row, predecessors)
@@ -194,6 +198,8 @@ def _renew_sidekicks(txn: Txn, command: AddContainer, template: Container, unit:
 
 def _hold_successor(txn: Txn, service: Service, old: Container, new: Container) -> None:
     """Set `waits_for` in the unit of `new`, a later container in the slot of `old`, if `old` may leave data for it."""
+    if service.schedule is not None:
+        return  # The planner adds the container of a run only when the earlier ones have stopped.
     if txn.feature_level < 5 or old.desired == "removed" or not may_leave_data([old], new.launch, service.sidekicks):
         return
     # On one host both have the same volume, and the agent keeps them apart unless the upgrade starts first.
@@ -277,6 +283,10 @@ def _check_slot(txn: Txn, service: Service, command: AddContainer) -> tuple[Cont
         raise RefusedError("InvalidOption", f"expected a slot from 1 to {2 * MAX_SCALE}, got {number}", "number")
     holders = txn.allocations.by_service.get(service.id, {}).values()
     predecessors = tuple(holder for holder in holders if holder.number == number)
+    if service.schedule is not None:
+        if service.open_run is None or service.open_run.container_id is not None or number != 1:
+            raise RefusedError("Conflict", f"the scheduled job {service.name} has no run that needs a container")
+        return predecessors
     alike = [holder for holder in predecessors if not _may_replace(service, holder)]
     is_free = not alike if command.replaces is None else may_share_slot(txn, command, alike)
     if command.replaces is not None:
@@ -397,6 +407,8 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
     row = live_container(txn, command.id)
     if row.desired == "removed" and command.desired != "removed":
         raise RefusedError("Conflict", f"container {row.title} is being removed")
+    if command.desired == "running":
+        _refuse_rerun(txn, row)
     if command.attaches and row.sidekick:
         attach_sidekicks(txn, row)
         return Done("container", row.id)
@@ -412,6 +424,11 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
             txn.put(msgspec.structs.replace(txn.table(Container)[each.id], killed_start=each.seen.started))
         _remember_volumes(txn, txn.table(Container)[each.id])
     return Done("container", row.id)
+
+
+def _refuse_rerun(txn: Txn, row: Container) -> None:
+    if row.service_id is not None and txn.table(Service)[row.service_id].schedule is not None:
+        raise RefusedError("Conflict", f"{row.title} belongs to one run of a job: `node service run` starts another")
 
 
 def _job_stop(txn: Txn, unit: Collection[Container], row: Container, desired: str) -> JobStop:
@@ -452,6 +469,7 @@ def _is_out_of_reach(row: Container, host: Host) -> bool:
 def restart_container(txn: Txn, command: RestartContainer) -> Done:
     """Request a restart. Several requests before it happens cause only one restart."""
     row = live_container(txn, command.id)
+    _refuse_rerun(txn, row)
     if row.desired != "running":
         raise RefusedError(
             "Conflict", f"container {row.title} is to be {row.desired}: only a running one can be restarted"

@@ -46,6 +46,7 @@ from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.networks import check_networks
 from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
+from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_single_writer, contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
@@ -150,6 +151,9 @@ def create_service(txn: Txn, command: CreateService) -> Done:
     _check_targets(command)
     check_backup_settings(command.backup or {})
     check_networks(command.networks)
+    if command.schedule is not None and command.scale == 1:  # Clients send the default.
+        command = msgspec.structs.replace(command, scale=0)
+    check_scheduled_job(command)
     launch, sidekicks = command.launch, command.sidekicks
     if runs_containers(command):
         check_scale(command.scale)
@@ -170,6 +174,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         environment_id=stack.environment_id,
         state="activating" if command.start_on_create else "inactive",
         never_ran=True,
+        due_after=0 if command.schedule is None else txn.at,
     )
     txn.put(row)
     _check_balancing(txn, row)
@@ -276,6 +281,7 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
             raise RefusedError("InvalidOption", "only the cluster decides which load balancer is the built-in one")
         _check_balancing(txn, changed)
     changed = _with_checked_backup(txn, row, _with_checked_writers(txn, row, changed))
+    changed = _with_checked_schedule(txn, row, changed)
     is_updating = row.state == "active" and changed.scale != row.scale
     txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
     if command.name is not None or command.depends_on is not None:
@@ -291,6 +297,19 @@ def _with_checked_backup(txn: Txn, before: Service, after: Service) -> Service:
         return after
     check_backup_settings(after.backup or {})
     return msgspec.structs.replace(after, backup_changed_at=txn.at)
+
+
+def _with_checked_schedule(txn: Txn, before: Service, after: Service) -> Service:
+    """Validate the change of a scheduled job.  New due times count from now."""
+    old, new = before.schedule, after.schedule
+    if new is None:
+        return after
+    if old is None:
+        message = f"{before.name} is no scheduled job, and cannot become one: remove it, and create it with a schedule"
+        raise RefusedError("InvalidOption", message, "schedule")
+    check_scheduled_job(after)
+    is_same = (old.cron, old.timezone) == (new.cron, new.timezone)
+    return after if is_same else msgspec.structs.replace(after, due_after=txn.at)
 
 
 def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
@@ -321,6 +340,8 @@ def transition_service(txn: Txn, row: Service, action: ServiceAction) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is {row.state}: to {words} it, it must be {allowed}")
     if following != row.state:
         cleared = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
+        if action == "activate" and row.schedule is not None:  # It does not catch up on the time when it was stopped.
+            row = msgspec.structs.replace(row, due_after=txn.at)
         txn.put(msgspec.structs.replace(row, state=following, skip_dependencies=(), **cleared))
         if action in ("deactivate", "restart"):
             _release_jobs(txn, row)

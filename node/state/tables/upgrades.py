@@ -54,6 +54,7 @@ from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import abandoned_data, check_successor
+from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_single_writer, check_upgraded_writers
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import (
@@ -125,6 +126,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
         check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
         check_unit(row.name, command.launch, sidekicks)
         check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
+    check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
     _check_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))
     if is_rollback_progressing(row):
@@ -155,7 +157,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     moved = with_launch(moved, launch, sidekicks, builds, txn.at, is_new=True)
     if not STATE_TRAITS[moved.state].upgrades:
         txn.put(moved)
-        for container in list(txn.allocations.by_service.get(row.id, {}).values()):
+        for container in _replicas(txn, row):
             txn.put(msgspec.structs.replace(container, desired="removed"))
         return done
     upgrade = Upgrade(
@@ -177,6 +179,12 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     return done
 
 
+def _replicas(txn: Txn, service: Service) -> list[Container]:
+    """Return the containers that an upgrade replaces, oldest first.  Those of a scheduled job belong to its runs."""
+    rows = txn.allocations.by_service.get(service.id, {}).values() if service.schedule is None else ()
+    return sorted(rows, key=lambda row: row.id)
+
+
 def has_served(txn: Txn, service: Service) -> bool:
     """Return whether the present version of a service is worth going back to.
 
@@ -195,7 +203,7 @@ def _confirm_if_serving(txn: Txn, service: Service) -> Service:
     upgrade = service.upgrade
     if txn.feature_level < 5 or service.state != "upgraded" or upgrade is None or not has_served(txn, service):
         return service
-    rows = sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id)
+    rows = _replicas(txn, service)
     old = [row for row in rows if row.desired != "removed" and not row.sidekick and not upgrade.made(row.create_index)]
     if any(row.desired == "running" for row in old):
         return service  # A host that was away has yet to replace its container.
@@ -267,7 +275,7 @@ def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spar
     With `spares`, slots whose old container has the launch config `previous` keep both.  Return the next `interim`.
     """
     slots: dict[int | None, tuple[list[Container], list[Container]]] = {}
-    for row in sorted(txn.allocations.by_service.get(service.id, {}).values(), key=lambda row: row.id):
+    for row in _replicas(txn, service):
         if row.desired != "removed" and not row.sidekick:
             slots.setdefault(row.number, ([], []))[upgrade.made(row.create_index)].append(row)
     kept = list[int]()
@@ -303,7 +311,7 @@ def _abandon_rollback(txn: Txn, service: Service) -> Service:
     if service.succession is not None:
         return msgspec.structs.replace(service, succession=None, scale=service.succession.previous_scale)
     slots: dict[int | None, tuple[list[Container], list[Container]]] = {}
-    for row in txn.allocations.by_service.get(service.id, {}).values():
+    for row in _replicas(txn, service):
         if service.upgrade is not None and row.desired != "removed":
             slots.setdefault(row.number, ([], []))[service.upgrade.made(row.create_index)].append(row)
     for _, (old, new) in sorted(slots.items()):
@@ -344,8 +352,9 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     for each in (row, successor):
         refuse_without_containers(each.name, each.kind)
         _refuse_no_image(each.launch)
-        if is_global(each.launch.labels):
-            raise RefusedError("InvalidOption", f"{each.name} runs on every host and has no scale to move")
+        if is_global(each.launch.labels) or each.schedule is not None:
+            how = "on every host" if each.schedule is None else "on a schedule"
+            raise RefusedError("InvalidOption", f"{each.name} runs {how} and has no scale to move")
     if row.id == successor.id or row.stack_id != successor.stack_id:
         message = f"{row.name} can be upgraded to another service of its stack, not to {successor.name}"
         raise RefusedError("InvalidReference", message, "toServiceId")

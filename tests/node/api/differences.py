@@ -69,6 +69,7 @@ DIFFERENCES = (
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"service field extra backup|volume field extra lastBackup", "the schedule of backups, and the last one"),
+    (r"type job(Run|Schedule)|service (field extra (nextRunTS|runs|schedule)|actions extra run)", "scheduled jobs"),
     (r"type clientConfig|project actions extra clientconfig", "a key in the files of kubectl or Docker's client"),
     (r"apiKey field extra (createdBy|expires|role|stackId|whyRefused)", "Rancher's keys have no limits"),
     (r"project field extra allowHostPrivileges", "in Rancher every member is root on the hosts"),

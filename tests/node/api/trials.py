@@ -48,6 +48,7 @@ UNSEEN = {
     "loadBalancerService.launchConfig": "its image, command and health check are those of HAProxy",
     "loadBalancerService.skipDependencies": "as of a service",
     "project.members": "read through their link",
+    "service.schedule": "its parts fit only together, and a service cannot get one later",
     "service.skipDependencies": "it counts only for a dependency for which a start or an upgrade waits",
     "volumeTask.command": "it may hold a password",
     "volumeTask.deadHostId": "it names a host that is down, of which there is none",

@@ -8,6 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import (
+    ActivateService,
     AnyCommand,
     Batch,
     CreateService,
@@ -19,7 +20,7 @@ from node.commands import (
 )
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import BUSY_INTERVAL, IDLE_INTERVAL, SILENCE_TIMEOUT, LeaderLoop, missed_since
-from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError
+from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError, Schedule
 from node.plan.leader.builder import Steps
 from node.plan.leader.hosts import LOST_AFTER
 from node.plan.leader.members import plan_members
@@ -225,6 +226,27 @@ async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_
         await trio.sleep(30)
         nursery.cancel_scope.cancel()
     assert rounds[-1] - rounds[-2] == pytest.approx(BUSY_INTERVAL if problem == "dead host" else IDLE_INTERVAL)
+
+
+async def test_idle_leader_wakes_when_a_job_is_due(autojump_clock: MockClock) -> None:
+    transport = Voter()
+    transport.consensus = consensus = make_consensus(two_voters(), transport)
+    consensus._context.members = lambda: {node: member(1) for node in (ME, OTHER)}
+    loop = LeaderLoop(ME, consensus, dead_since=dict, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1))
+    job = CreateService(
+        uuid="job", stack_id=1, name="job", launch=launch(), schedule=Schedule(cron="* * * * *", timeout_ms=3_600_000)
+    )
+    async with running(consensus), trio.open_nursery() as nursery:
+        await until(lambda: consensus.leads_currently)
+        nursery.start_soon(loop.run)
+        await trio.sleep((32_500 - now_ms()) % 60_000 / 1000)  # So that no idle round falls on the full minute.
+        await consensus.submit(CreateStack(uuid="stack", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop"))
+        await consensus.submit(job)
+        await consensus.submit(ActivateService(id=1))
+        await trio.sleep(40)
+        nursery.cancel_scope.cancel()
+    (run,) = consensus.state.services[1].runs
+    assert 0 <= run.began - (run.due or 0) < 500
 
 
 async def test_host_of_a_large_cluster_that_gossip_does_not_know_yet_is_up_while_raft_hears_it(

@@ -212,7 +212,7 @@ class PlacementSearch:
         if retained is not None and (placement := self._place_at(retained)) is not None:
             return placement
         host = next(self.fitting(), None)
-        return self._scheduler.refuse(self._environment_id, self._filters) if host is None else self._placement(host)
+        return self._scheduler.refuse(self._environment_id, self._filters) if host is None else self.place_on(host)
 
     def fitting(self) -> Iterator[Host]:
         """Yield the hosts that no filter excludes, the best first.
@@ -262,17 +262,18 @@ class PlacementSearch:
         ]
         if any(each.excludes(self._allocations, host) for each in filters):
             return Unschedulable(_explain(self._allocations, [host], filters))
-        return self._placement(host, None if retained in self._allocations.addresses[host.id] else retained)
+        return self.place_on(host, None if retained in self._allocations.addresses[host.id] else retained)
 
     def _place_at(self, address: str) -> Placement | None:
         for host in self._scheduler.members(self._environment_id):
             if parse_subnet(host.subnet).offset_of(address) is not None:
                 is_free = address not in self._allocations.addresses.get(host.id, {})
                 if is_free and not any(each.excludes(self._allocations, host) for each in self._filters):
-                    return self._placement(host, address)
+                    return self.place_on(host, address)
         return None
 
-    def _placement(self, host: Host, retained: str | None = None) -> Placement:
+    def place_on(self, host: Host, retained: str | None = None) -> Placement:
+        """Choose an address, unless one is `retained`, and ports on a host that is known to fit."""
         self._last = host
         addresses: Iterator[str] = iter(())
         ports: tuple[PortBinding, ...] = ()

@@ -20,6 +20,7 @@ from node.plan.leader.quotas.usage import (
     HEADROOM_BYTES,
     Growth,
     container_bytes,
+    reserved_units,
     share_of,
     size_of,
     unit_bytes,
@@ -206,7 +207,7 @@ def _built_in_balancer(state: State, command: c.AddBuiltInBalancer) -> Growth:
 
 
 def _service_of(environment_id: int, service: ServiceConfig) -> Growth:
-    scale = max(0, service.scale)
+    scale = reserved_units(service)
     stored = size_of(service) + ROW_BYTES + HEADROOM_BYTES
     ports = sum(len(each.ports) for each in launches_of(service.launch, service.sidekicks))
     planned = scale * (unit_bytes(service.launch, service.sidekicks) + PUBLIC_BYTES * ports)
@@ -263,10 +264,10 @@ def _upgrade(state: State, command: c.UpgradeService) -> Growth:
     if row is None:
         return NOTHING
     sidekicks = {each.name.lower(): each for each in (*row.sidekicks, *command.sidekicks)}
-    planned = row.scale * unit_bytes(command.launch, sidekicks.values())
+    planned = reserved_units(row) * unit_bytes(command.launch, sidekicks.values())
     stored = size_of(command) + size_of(row.launch) + 2 * size_of(row.sidekicks) + VERSION_BYTES
     stored += 0 if row.upgrade is None else row.scale * size_of(row.create_index)  # For `interim`.
-    return Growth(row.environment_id, stored, planned, containers=row.scale * (1 + len(sidekicks)))
+    return Growth(row.environment_id, stored, planned, containers=reserved_units(row) * (1 + len(sidekicks)))
 
 
 def _links(state: State, command: c.SetServiceLinks) -> Growth:
@@ -298,6 +299,11 @@ def _redirected_links(state: State, command: c.UpgradeToService) -> Growth:
 def _service_state(state: State, command: c.SetServiceState) -> Growth:
     row = state.services.get(command.id)
     return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.message))
+
+
+def _job_run(state: State, command: c.StartRun | c.UpdateRun) -> Growth:
+    row = state.services.get(command.id)
+    return NOTHING if row is None else Growth(row.environment_id, size_of(command) + 2 * REST_BYTES)
 
 
 def _failed_upgrade(state: State, command: c.RollBackFailedUpgrade) -> Growth:
@@ -436,6 +442,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.AddServiceLink: _link,
     c.SetServiceState: _reserved(_service_state),
     c.RollBackFailedUpgrade: _reserved(_failed_upgrade),
+    **dict.fromkeys((c.StartRun, c.UpdateRun), _reserved(_job_run)),
     c.CreateContainer: _container,
     c.AddContainer: _reserved(_planned_container),
     c.PlaceContainer: _reserved(_placement),

@@ -51,6 +51,7 @@ EXEMPT_COMMANDS = frozenset(
         c.SetContainerDesired,
         c.SetHostState,
         c.SetTokenState,
+        c.StartRun,
         c.TrySecondFactor,
         c.UpdateApiKey,
         c.UpdateHost,
@@ -60,7 +61,7 @@ EXEMPT_COMMANDS = frozenset(
 """User commands that are accepted even when the log is full.
 
 Some shrink the state, revoke access or take a host out of service. The others are also issued by the leader's planners
-(to stop, restart, scale or back up), whose whole batch would fail if one command were refused.
+(to stop, restart, scale, back up or run a job), whose whole batch would fail if one command were refused.
 """
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from node.model import (
     ADMIN_ACCOUNT_ID,
+    MAX_RUNS,
     TABLES,
     Account,
     ApiKey,
@@ -27,6 +28,7 @@ from node.model import (
     Password,
     ProjectMember,
     Service,
+    ServiceConfig,
     Sidekick,
     State,
     Table,
@@ -295,13 +297,19 @@ def _rest_bytes(rest: dict[str, Any]) -> int:
     return sum(map(len, rest)) + texts + 64 * len(rest)
 
 
+def reserved_units(service: ServiceConfig) -> int:
+    """Return for how many units a service is charged: its scale, or for a scheduled job the runs that are kept."""
+    return max(0, service.scale) if service.schedule is None else MAX_RUNS
+
+
 def growth_of_row(table: Table, row: Any) -> Growth:
     """Return the quota usage of an existing row."""
     stored, planned, containers = _row_bytes(row) + HEADROOM[table], 0, 0
     if isinstance(row, Service) and row.state not in ("removing", "removed"):
-        planned, containers = row.scale * unit_bytes(row.launch, row.sidekicks), row.scale * (1 + len(row.sidekicks))
+        units = reserved_units(row)
+        planned, containers = units * unit_bytes(row.launch, row.sidekicks), units * (1 + len(row.sidekicks))
         if row.upgrade is not None:  # The old containers are kept beside the new ones.
-            planned += row.scale * unit_bytes(row.upgrade.previous, row.upgrade.previous_sidekicks)
+            planned += units * unit_bytes(row.upgrade.previous, row.upgrade.previous_sidekicks)
             containers *= 2
     elif isinstance(row, Container) and row.service_id is not None and row.desired != "removed" and row.removed is None:
         planned, containers = -container_bytes(row.launch), -1

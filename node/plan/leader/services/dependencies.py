@@ -134,6 +134,8 @@ def _find_problem(plan: PlanBuilder, other: Service | None, name: str, condition
     """Return None if the condition holds, else what is wrong; that is empty if it only takes time."""
     if other is None or other.state == "removing":
         return f"the stack has no service {name}; create it, or take it out of dependsOn"
+    if other.schedule is not None:
+        return "it is a scheduled job; take it out of dependsOn"
     if not STATE_TRAITS[other.state].runs:
         return f"it is stopped; `node service start {plan.state.stacks[other.stack_id].name}/{other.name}` starts it"
     parts = _relevant_parts(other, name, condition)

@@ -23,6 +23,7 @@ from node.plan.leader.services.dependencies import wait_for_dependencies, wait_f
 from node.plan.leader.services.failing import move_failing
 from node.plan.leader.services.global_services import depends_on_neighbours, keep_on_each_host
 from node.plan.leader.services.handover import end_waits
+from node.plan.leader.services.job_runs import plan_runs
 from node.plan.leader.services.migration import migrate
 from node.plan.leader.services.moving import reschedule_lost
 from node.plan.leader.services.recovery import replace_unhealthy
@@ -87,6 +88,12 @@ def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
         return "stack"
     if (yield from wait_for_dependencies(plan, service, rows)):
         return "stack"
+    if service.schedule is not None:
+        requeue = plan_runs(plan, service, service.schedule, rows)
+        if STATE_TRAITS[service.state].runs:
+            # Upgrades and restarts go through their states as for any service of scale 0, and never see a run.
+            others = yield from _plan_units(plan, service, [])
+            return others if requeue is None or others == "next plan" else requeue
     return (yield from _plan_units(plan, service, rows))
 
 

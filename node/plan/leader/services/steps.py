@@ -175,7 +175,7 @@ def set_status(
     if message is not None and len(message) > MAX_MESSAGE:
         message = f"{message[: MAX_MESSAGE - 1]}…"
     rows = plan.allocations.by_service.get(service.id, {}).values()
-    health = service_health(rows)
+    health = service_health(rows) if service.schedule is None else ""
     if (service.state, service.message, service.health, service.is_stuck) != (state, message, health, is_stuck):
         plan.emit(SetServiceState(id=service.id, state=state, message=message, health=health, is_stuck=is_stuck))
 

@@ -1242,6 +1242,23 @@ export interface IpAddressAssociateInput extends Resource {
   readonly ipAddressId: string;
 }
 
+export interface JobRun extends Resource {
+  readonly beganTS: number;
+  readonly dueTS: number | null;
+  readonly endedTS: number | null;
+  readonly exitCode: number | null;
+  readonly instanceId: string | null;
+  readonly message: string | null;
+  readonly number: number;
+  readonly state: "running" | "succeeded" | "failed";
+}
+
+export interface JobSchedule extends Resource {
+  readonly cron: string | null;
+  readonly timeoutMillis: number | null;
+  readonly timezone: string | null;
+}
+
 export interface KeyRotation extends Resource {
   readonly cause: "removal" | "gossip" | "sessions" | null;
   readonly down: readonly string[];
@@ -2204,11 +2221,14 @@ export interface Service extends Resource {
   readonly metadata: Readonly<Record<string, unknown>> | null;
   readonly name: string | null;
   readonly networks: readonly ServiceNetwork[] | null;
+  readonly nextRunTS: number | null;
   readonly publicEndpoints: readonly PublicEndpoint[] | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly retainIp: boolean | null;
+  readonly runs: readonly JobRun[] | null;
   readonly scale: number;
+  readonly schedule: JobSchedule | null;
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly selectorContainer: string | null;
   readonly selectorLink: string | null;

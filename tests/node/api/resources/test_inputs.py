@@ -169,6 +169,7 @@ async def test_null_empties_whatever_of_a_service_may_be_null() -> None:
         if spec["update"] and spec.get("nullable") and not spec.get("required") and SERVICE.fields[name].later is None
     }
     assert {"description", "metadata"} <= may_be_null.keys()
+    del may_be_null["schedule"]  # It can be neither added nor removed.
     may_be_null["skipDependencies"] = list(may_be_null["dependsOn"])  # It takes no other names.
     may_be_null["networks"] = [{"type": "serviceNetwork", "name": "back", "sharedName": "edge", "internal": True}]
     changed = (await client.put(new["links"]["self"], may_be_null)).body

@@ -20,6 +20,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
 )
 from node.model import Container, Service, Stack, State
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
+from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
@@ -32,6 +33,8 @@ SLOW_MS = 600_000
 """Milliseconds after which a container that is still not ready counts as failing."""
 FETCH_GRACE_MS = 300_000
 """Milliseconds for which the polls of a git source may fail before that is a problem."""
+MISSED_MS = 300_000
+"""Milliseconds after its due time at which a run that has not begun counts as missed."""
 STOPPED_CODES = (137, 143)
 """Exit codes after SIGKILL and SIGTERM."""
 
@@ -143,7 +146,9 @@ def problems_of_services(
     for place, service in enumerate(state.services.values(), 1):
         if place % (ROWS_PER_STEP // 5) == 0:
             yield None
-        if STATE_TRAITS[service.state].runs:
+        if STATE_TRAITS[service.state].runs and service.schedule is not None:
+            yield _problem_of_runs(state, service, now)
+        elif STATE_TRAITS[service.state].runs:
             tally = census.of_services.get(service.id) or ServiceTally()
             if problem := _problem_of(state, service, tally, outages, now):
                 yield replace(problem, severity="critical") if service.id in errors_since else problem
@@ -244,6 +249,25 @@ def _problem(
         advice=advice,
         affects=abbreviate_names({f"{each.name}{each.path}" for each in (*service.domains, *service.label_domains)}),
     )
+
+
+def _problem_of_runs(state: State, service: Service, now: int) -> Problem | None:
+    """Return the problem of a scheduled job: its last run has failed, its open run is held up, or a run is missed."""
+    name, run, due = _name_of(state, service), service.open_run, next_run_at(service)
+    advice = f"see `node service runs {name}`; `node service run {name}` runs it now"
+    if (failed := service.failed_run) is not None:
+        what, since = f"has failed in run {failed.number}: {failed.message}", failed.ended or now
+    elif run is not None and run.message:
+        what, since, advice = f"is held up in run {run.number}: {run.message}", run.began, "see `node host ls`"
+    elif due is None or service.due_after > now + MISSED_MS:
+        what, since = "has no next run: its schedule is invalid, or a clock was wrong", service.since or service.created
+        advice = f"check its schedule with `node service runs {name}`; then stop it and start it again"
+    elif now > due + MISSED_MS:
+        why = f"run {run.number} has not ended" if run else service.message or "the cluster has not started it"
+        what, since = f"has missed a run: {why}", due
+    else:
+        return None
+    return _problem(state, service, "job-failed", "warning", what, advice, since=since)
 
 
 def _refused(state: State, service: Service, since: int, port: int) -> Problem:
