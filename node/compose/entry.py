@@ -30,6 +30,7 @@ from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.backups import (
     BACKUP_LABEL,
+    check_backup_cron,
     label_of,
     own_settings,
     read_schedule,
@@ -340,7 +341,8 @@ def _read_labels(entry: ServiceEntry) -> None:
         if entry.labels.get(BACKUP_LABEL) == "never":
             del entry.labels[BACKUP_LABEL]
     try:
-        read_schedule(own_settings(None, entry.labels))
+        read_schedule(settings := own_settings(None, entry.labels))
+        check_backup_cron(settings)
     except ValueError as error:
         raise (backup or entry.raw.get("labels", entry.value)).error(str(error)) from None
 

@@ -10,6 +10,7 @@ from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
+from node.api.definitions.job_runs import check_requested_backup
 from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume, check_command, volumes_in
 from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
@@ -75,6 +76,7 @@ def _create(call: Call, data: Input) -> Creation:
 
 
 def _update(call: Call, row: BackupRepository, data: Input) -> AnyCommand:
+    check_requested_backup(data)
     return msgspec.convert({"id": row.id, "backup": data.get("backup", row.backup) or {}}, SetBackupSchedule)
 
 

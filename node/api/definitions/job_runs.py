@@ -1,6 +1,6 @@
 """The API's fields and action for scheduled jobs: a service's `schedule`, `runs` and `nextRunTS`, and `run`.
 
-Cron expressions are evaluated here, since command handlers must not read time zone data.
+Cron expressions, also those of backups, are evaluated here, since command handlers must not read time zone data.
 """
 
 import msgspec
@@ -14,6 +14,7 @@ from node.model import MAX_RUNS, SCHEDULE_DEFAULTS, JobRun, Schedule, Service
 from node.model.cron import check_cron
 from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import RUNNABLE_STATES
+from node.state.rules.backups import check_backup_cron
 
 _NAMES = {"cron": "cron", "timezone": "timezone", "timeoutMillis": "timeout_ms"}
 JOB_SCHEDULE = Definition(
@@ -57,6 +58,14 @@ RUN_ACTION = Action(
     command=lambda call, row, data: StartRun(id=row.id),
     when=lambda call, row: row.schedule is not None,
 )
+
+
+def check_requested_backup(data: Input) -> None:
+    """Raise ApiError if the field `backup` of a request has a cron expression that cannot be evaluated."""
+    try:
+        check_backup_cron(data.get("backup") or {})
+    except ValueError as error:
+        raise ApiError("InvalidOption", str(error), field="backup") from None
 
 
 def requested_schedule(data: Input, before: Schedule | None = None) -> Schedule | None:

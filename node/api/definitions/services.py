@@ -30,7 +30,7 @@ from node.api.definitions.domain_options import OPTIONS_FIELD, requested_domains
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.expose_maps import maps_of_service
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
-from node.api.definitions.job_runs import JOB_FIELDS, RUN_ACTION, job_values, requested_schedule
+from node.api.definitions.job_runs import JOB_FIELDS, RUN_ACTION, check_requested_backup, job_values, requested_schedule
 from node.api.definitions.launch import (
     labels_of,
     launch_config_values,
@@ -156,6 +156,7 @@ def _values(call: Call, row: Service) -> Values:
 def _create(call: Call, data: Input) -> Creation:
     if data.get("launchConfig") is None:
         raise ApiError("MissingRequired", "a service needs a launchConfig with an imageUuid", field="launchConfig")
+    check_requested_backup(data)
     launch = launch_of(data["launchConfig"])
     fields = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     sidekicks = sidekicks_of(data.get("secondaryLaunchConfigs") or ())
@@ -173,6 +174,7 @@ def _create(call: Call, data: Input) -> Creation:
 
 
 def _update(call: Call, row: Service, data: Input) -> UpdateService:
+    check_requested_backup(data)
     fields = {field: data[name] for field, name in _API_NAMES.items() if name in data}
     emptied = {field: _EMPTY.get(_API_NAMES[field]) for field, value in fields.items() if value is None}
     fields |= emptied

@@ -16,6 +16,7 @@ from node.state.rules.backups import DEFAULT_KEEP, DEFAULT_SETTINGS, own_setting
 
 _EXAMPLES = (
     "node volume schedule --every 6h",
+    "node volume schedule --every '30 2 * * * Europe/Berlin'",
     "node volume schedule shop/db --every 1h --keep hourly=24,daily=30",
     "node volume schedule shop/cache --every never",
     "node volume schedule shop/db --inherit",
@@ -24,7 +25,9 @@ _EXAMPLES = (
 
 @click.command("schedule", cls=CliCommand, examples=_EXAMPLES)
 @click.argument("service", required=False)
-@click.option("--every", help="Time between two backups, such as 30m, 6h or 1d; or never.")
+@click.option(
+    "--every", help="Time between two backups, such as 30m, 6h or 1d; five cron fields and a time zone; or never."
+)
 @click.option("--keep", help=f"Snapshots to keep: a number, or a list such as {DEFAULT_KEEP}. Others are deleted.")
 @click.option("--mode", type=click.Choice(get_args(BackupMode)), help="State of the containers during a backup.")
 @click.option("--command", help="For a service: pre-backup command, run with `sh -c` in its container.")

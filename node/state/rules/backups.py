@@ -11,6 +11,7 @@ from typing import cast, get_args
 import msgspec
 
 from node.model import BackupMode, Container, RefusedError, Service
+from node.model.cron import check_cron, check_syntax
 from node.model.timing import parse_interval_ms
 
 BACKUP_LABEL = "corral.backup"
@@ -31,13 +32,15 @@ class BackupSchedule(msgspec.Struct, frozen=True):
     """Parsed backup settings."""
 
     every_ms: int
-    """The interval between backups; 0 for backups on request only."""
+    """The interval between backups; 0 for backups on request only, or by `cron`."""
     keep: dict[str, int]
     """Retention policy: period (`last`, `daily`, ...) → number of snapshots."""
     mode: BackupMode
     """Whether the containers that write to a volume keep running, are paused or are stopped during its backup."""
     command: str
     """A shell command that runs in the container before each backup; empty for none."""
+    cron: tuple[str, str] | None = None
+    """A cron expression and its time zone, if the setting `every` gives those instead of an interval."""
 
 
 def backup_labels(labels: Mapping[str, str]) -> dict[str, str]:
@@ -89,16 +92,31 @@ def read_schedule(settings: Mapping[str, str]) -> BackupSchedule:
     if long := [name for name, value in settings.items() if len(value) > MAX_COMMAND]:
         raise ValueError(f"the backup setting '{min(long)}' has at most {MAX_COMMAND} characters")
     given = {**DEFAULT_SETTINGS, **settings}
-    every_ms = parse_interval_ms(given["every"])
-    if not every_ms and given["every"] != "never":
-        raise ValueError("the backup setting 'every' is the time between two backups, such as 30m, 6h or 1d, or never")
+    every_ms, cron = parse_interval_ms(given["every"]), _split_cron(given["every"])
+    if cron is not None:
+        check_syntax(*cron)
+    elif not every_ms and given["every"] != "never":
+        forms = "such as 30m, 6h or 1d, a cron expression such as '30 2 * * * Europe/Berlin', or never"
+        raise ValueError(f"the backup setting 'every' is the time between two backups, {forms}")
     keep = [_KEEP.fullmatch(each.strip()) for each in given["keep"].split(",", 6)]
     if not all(keep):
         raise ValueError(f"the backup setting 'keep' is a number of snapshots, or a list such as {DEFAULT_KEEP}")
     if given["mode"] not in get_args(BackupMode):
         raise ValueError("the backup setting 'mode' is live, paused or stopped")
     counts = {each[1] or "last": int(each[2]) for each in keep if each}
-    return BackupSchedule(every_ms, counts, cast(BackupMode, given["mode"]), given["command"])
+    return BackupSchedule(every_ms, counts, cast(BackupMode, given["mode"]), given["command"], cron)
+
+
+def _split_cron(every: str) -> tuple[str, str] | None:
+    """Split five cron fields and an optional time zone into expression and zone; None for other numbers of words."""
+    words = every.split()
+    return (" ".join(words[:5]), "".join(words[5:]) or "UTC") if len(words) in (5, 6) else None
+
+
+def check_backup_cron(settings: Mapping[str, str]) -> None:
+    """Raise ValueError if `every` is a cron expression that cannot be evaluated.  Not for command handlers."""
+    if (cron := _split_cron(settings.get("every", ""))) is not None:
+        check_cron(*cron)
 
 
 def check_backup_settings(settings: Mapping[str, str]) -> None:

@@ -35,6 +35,7 @@ def test_what_cannot_be_scheduled_is_refused(typed: Typed) -> None:
     lines(typed(*CREATE))
     assert "cannot become one" in typed("service", "update", "shop/report", "--schedule", "0 0 * * *").err
     assert "is no scheduled job" in typed("service", "run", "shop/report").err
+    assert "is no time zone" in typed("volume", "schedule", "shop/report", "--every", "0 0 * * * Europe/Bonn").err
 
 
 @pytest.mark.parametrize(("code", "state"), [(0, "succeeded"), (3, "failed")])
@@ -90,6 +91,7 @@ def test_exported_job_equals_the_deployed_one_and_cannot_lose_its_schedule(compo
     [
         ("a: {image: a, x-corral: {schedule: '0 0 30 2 *'}}", "has a bad day-of-month"),
         ("a: {image: a, x-corral: {timezone: UTC}}", "is no cron expression"),
+        ("a: {image: a, x-corral: {backup: {every: '0 25 * * *'}}}", "has a bad hour"),
         (f"a: {{image: a, scale: 2, {NIGHTLY}}}", "has no scale"),
         (f"a: {{image: a, scale: 0, {NIGHTLY}}}", "has no scale"),
         (f"a: {{image: a, {NIGHTLY}}}, b: {{image: b, depends_on: [a]}}", "nothing can wait for"),

@@ -10,11 +10,19 @@ import msgspec
 
 from node.commands import CreateVolumeTask
 from node.model import Container, Host, State, TaskVolume, VolumeTask
+from node.model.cron import next_due
 from node.plan.leader.builder import Steps, finish
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
-from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, container_settings, effective_settings, read_schedule
+from node.state.rules.backups import (
+    BACKUP_LABEL,
+    BackupSchedule,
+    check_backup_cron,
+    container_settings,
+    effective_settings,
+    read_schedule,
+)
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
@@ -28,7 +36,9 @@ before that.
 RETRY_MS = 900_000
 """Longest time from the creation of a scheduled backup that has failed until the next attempt."""
 LATE_MS = 3_600_000
-"""A backup is overdue when the last successful backup is older than two intervals plus this time."""
+"""A backup is overdue when the second due time after the last successful backup has passed by this much."""
+SKEW_MS = 30_000
+"""A backup counts for a due time of a cron expression even if the leader's clock dates it up to this much earlier."""
 CHECK_INTERVAL_MS = 7 * 86_400_000
 """Time between two checks of a repository."""
 CHECK_RETRY_MS = 86_400_000
@@ -142,9 +152,21 @@ def _settings_of(state: State, row: Container) -> dict[str, str]:
 def schedule_of(state: State, row: Container) -> BackupSchedule | str:
     """Return the backup schedule that applies to a container, or an error message if its labels are invalid."""
     try:
-        return read_schedule(_settings_of(state, row))
+        check_backup_cron(settings := _settings_of(state, row))
+        return read_schedule(settings)
     except ValueError as error:
         return f"a label {BACKUP_LABEL} is wrong: {error}"
+
+
+def _due_after(schedule: BackupSchedule, last: int) -> int:
+    """Return when the backup is due that follows one at the time `last`."""
+    return last + schedule.every_ms if schedule.cron is None else next_due(*schedule.cron, last + SKEW_MS)
+
+
+def _created(state: State, row: Container) -> int:
+    """Return since when a container needs backups.  For a run of a scheduled job, the age of the job counts."""
+    service = state.services.get(row.service_id or 0)
+    return row.created if service is None or service.schedule is None else service.created
 
 
 def _candidates(state: State, host_id: int | None) -> Steps[list[tuple[int, Container]]]:
@@ -206,12 +228,10 @@ def next_backup(
             continue  # It would be refused, and keep the others waiting.
         if _is_on_trial(state, each.row) or (schedule.mode == "stopped" and has_not_been_healthy(each.row)):
             continue
-        since, wait = each.row.created, min(schedule.every_ms, FIRST_MS)
-        if each.last is not None:
-            since, wait = (
-                each.last.created,
-                min(schedule.every_ms, RETRY_MS) if each.last.has_failed else schedule.every_ms,
-            )
+        since = _created(state, each.row) if each.last is None else each.last.created
+        wait = _due_after(schedule, since) - since
+        if each.last is None or each.last.has_failed:
+            wait = min(wait, FIRST_MS if each.last is None else RETRY_MS)
         command = CreateVolumeTask(
             uuid="",
             environment_id=host.environment_id,
@@ -281,7 +301,7 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
     for each in (yield from _scheduled(state)):
         due = each.row.created
         if each.last_good is not None and not isinstance(each.schedule, str):
-            due = each.last_good.created + each.schedule.every_ms
+            due = _due_after(each.schedule, each.last_good.created)
         yield (each.row, problem, min(due, now)) if (problem := _problem_of(state, each, now)) else None
 
 
@@ -292,11 +312,11 @@ def _problem_of(state: State, each: _Scheduled, now: int) -> str:
         return NO_REPOSITORY
     if each.last is not None and each.last.has_failed:
         return f"the last one has failed: {each.last.message[:400]}"
-    age = now - (each.last_good or each.row).created
+    since = _created(state, each.row) if each.last_good is None else each.last_good.created
     service = state.services.get(each.row.service_id or 0)
     is_new = now - max(repository.backup_changed_at, service.backup_changed_at if service else 0) <= LATE_MS
-    if is_new or age <= 2 * each.schedule.every_ms + LATE_MS:
+    if is_new or now <= _due_after(each.schedule, _due_after(each.schedule, since)) + LATE_MS:
         return ""
     if not each.volumes:
         return "it has a backup schedule, but no data on its host: see Volumes in docs/services.md"
-    return f"overdue, there was none for {age // 3_600_000} h"
+    return f"overdue, there was none for {(now - since) // 3_600_000} h"

@@ -277,6 +277,20 @@ def test_a_new_schedule_for_old_data_is_not_overdue_at_once(kind: Any) -> None:
     assert any(problems_of_volume_backups(replica.state, replica.now + 2 * LATE_MS))
 
 
+def test_backups_by_cron_are_due_at_its_times_and_overdue_after_the_second() -> None:
+    replica, day = with_database(), 24 * HOUR
+    replica.apply(c.UpdateService(id=1, backup={"every": "0 12 * * MON,TUE Europe/Berlin"}))
+    monday_noon = 4 * day + 11 * HOUR  # 1970 began on a Thursday.
+    replica.now = monday_noon - 5000  # The leader's clock is behind that of the host.
+    _, command = next_backup(replica.state, replica.state.hosts[1], replica.now) or (0, task())
+    replica.apply(replace(command, uuid="0123456789"))
+    for step in ("running", "done"):
+        report(replica, step)
+    assert next_backup(replica.state, replica.state.hosts[1], replica.now) == (monday_noon + day, command)
+    assert not any(problems_of_volume_backups(replica.state, monday_noon + 7 * day + LATE_MS))
+    assert any(problems_of_volume_backups(replica.state, monday_noon + 7 * day + LATE_MS + 1))
+
+
 @pytest.mark.parametrize("kind", [c.SetBackupSchedule, c.UpdateService])
 @pytest.mark.parametrize("every", ["1d", "never"])
 async def test_data_is_a_notice_without_an_alert_until_someone_decides_on_backups(kind: Any, every: str) -> None:

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.volumes.plan.backups import FIRST_MS, next_backup
 from node.model import MAX_RUNS, Confinement, Container, Domain, JobRun, RefusedError, Schedule, Service, Sidekick
 from node.plan.leader.rounds import ClusterView
 from node.state.resources.volumes import MOVE_LABEL
@@ -201,3 +202,11 @@ def test_restricted_member_or_key_runs_and_reschedules_a_job_unless_it_is_protec
         Cluster().apply(command)
         with pytest.raises(RefusedError, match="has privileges on its host"):
             Cluster(privileged=True).apply(command)
+
+
+def test_first_backup_of_a_job_is_not_put_off_by_each_new_container() -> None:
+    cluster = Cluster(data_volumes=("rows:/rows",), labels={"corral.backup": "1d"})
+    cluster.now += HOUR // 2
+    cluster.run(0)
+    due, _ = next_backup(cluster.state, cluster.state.hosts[1], cluster.now) or (0, None)
+    assert due == cluster.job.created + FIRST_MS
