@@ -202,3 +202,28 @@ def test_alias_leads_to_the_chosen_service(page: Page, cluster: LightCluster) ->
     alias = service_named(cluster, "db")
     maps = cluster.nodes[0].ask("GET", f"/v1/projects/1a5/serviceconsumemaps?serviceId={alias['id']}").body["data"]
     assert [each["consumedServiceId"] for each in maps] == [target]
+
+
+def test_scheduled_job_is_added_run_and_rescheduled(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
+    page.get_by_label("Image").fill("report")
+    page.get_by_role("button", name="Command", exact=True).click()
+    page.get_by_role("textbox", name="Command").fill("sh -c 'echo oops; exit 3'")
+    page.get_by_text("Run on a schedule").click()
+    page.get_by_label("Schedule", exact=True).fill("0 0 30 2 *")
+    page.get_by_label("Time zone").fill("Europe/Berlin")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_label("Schedule", exact=True)).to_have_accessible_description(re.compile("bad day-of-month"))
+    page.get_by_label("Schedule", exact=True).fill("0 0 29 2 *")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_text("It has not run yet.")).to_be_visible()
+    page.get_by_role("button", name="Run now").click()
+    runs = page.get_by_role("region", name="Runs")
+    expect(runs).to_contain_text("failed: it exited with code 3")
+    page.get_by_role("button", name="More: report").click()
+    page.get_by_role("menuitem", name="Edit").click()
+    page.get_by_role("dialog").get_by_label("Schedule", exact=True).fill("0 4 29 2 *")
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("0 4 29 2 *")).to_be_visible()
+    runs.get_by_role("link", name="Logs").click()
+    expect(page.get_by_text("oops")).to_be_visible()

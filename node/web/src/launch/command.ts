@@ -13,6 +13,7 @@ export interface ServiceWish {
   readonly config: Config;
   readonly domains?: readonly string[];
   readonly assignServiceIpAddress?: boolean;
+  readonly schedule?: { readonly cron: string; readonly timezone: string; readonly timeoutMillis: number };
   readonly selectorLink?: string | null;
   readonly selectorContainer?: string | null;
 }
@@ -64,6 +65,7 @@ export function createCommand(wish: ServiceWish): { readonly line: string; reado
   const { "io.rancher.scheduler.global": everywhere, ...otherLabels } = (labels ?? {}) as Record<string, string>;
   const isGlobal = everywhere?.toLowerCase() === "true";
   const health = healthOptions(healthCheck as Config | undefined);
+  const { schedule } = wish;
   const options = [
     ...(wish.isNewStack ? ["--create-stack"] : []),
     ...(isGlobal ? ["--global"] : wish.scale === 1 ? [] : ["--scale", String(wish.scale)]),
@@ -72,6 +74,8 @@ export function createCommand(wish: ServiceWish): { readonly line: string; reado
     ...(wish.assignServiceIpAddress ? ["--vip"] : []),
     ...(wish.selectorLink ? ["--selector-link", wish.selectorLink] : []),
     ...(wish.selectorContainer ? ["--selector-container", wish.selectorContainer] : []),
+    ...(schedule ? ["--schedule", schedule.cron, "--timezone", schedule.timezone] : []),
+    ...(schedule ? ["--run-timeout", `${schedule.timeoutMillis / 1000}s`] : []),
     ...each("--domain", wish.domains),
     ...each("--port", ports),
     ...pairs("--env", environment),

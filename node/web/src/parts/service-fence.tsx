@@ -26,6 +26,7 @@ export function ServiceFence({ service, hasFigures = true }: { service: Service;
   if (isAlias(service)) return <span class="soft">{words.alias}</span>;
   if (!runsContainers(service))
     return <span class="soft">{isExternal(service) ? words.external : words.selector}</span>;
+  if (service.schedule) return <code class="soft">{service.schedule.cron}</code>;
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const kept = keptOf(service, containers);
   const shown = containers.filter((each) => !kept.has(each.id));

@@ -8,6 +8,7 @@ import { type Config, configOf, formOf } from "../../launch/form.ts";
 import { whatIsMissing } from "../../launch/missing.ts";
 import { nameOfImage } from "../../launch/names.ts";
 import { entriesOf, type Reach, ReachFields, reachOf, reachWords } from "../../launch/reach.tsx";
+import { type ScheduleDraft, ScheduleFields, scheduleBody, scheduleOf, scheduleWords } from "../../launch/schedule.tsx";
 import { DEFAULT_STACK, StackField } from "../../launch/stack-field.tsx";
 import { Summary } from "../../launch/summary.tsx";
 import { Targets } from "../../launch/targets.tsx";
@@ -58,6 +59,7 @@ interface Draft extends Reach {
   readonly name: string | null;
   readonly description: string;
   readonly scale: string;
+  readonly schedule: ScheduleDraft;
   readonly retainIp: boolean;
   readonly links: readonly Target[];
   readonly parts: readonly Part[];
@@ -69,6 +71,7 @@ const EMPTY: Draft = {
   name: null,
   description: "",
   scale: "1",
+  schedule: scheduleOf(null),
   retainIp: false,
   links: [],
   parts: [{ name: "", config: {}, changes: {} }],
@@ -83,7 +86,8 @@ function draftOf(service: Service, links: readonly ServiceConsumeMap[]): Draft {
     // The original has them.
     domains: [],
     description: service.description ?? "",
-    scale: String(service.scale),
+    scale: service.schedule ? EMPTY.scale : String(service.scale),
+    schedule: scheduleOf(service),
     retainIp: service.retainIp ?? false,
     links: links
       .filter((link) => !link.selected)
@@ -120,6 +124,7 @@ function bodyOf(value: Draft, parts: readonly Part[], original: Service | null) 
     name: parts[0]?.name.trim() ?? "",
     description: value.description,
     scale: countOf(value.scale) ?? 0,
+    ...(value.schedule.cron.trim() && { schedule: scheduleBody(value.schedule) }),
     retainIp: value.retainIp,
     domains: entriesOf(value.domains),
     assignServiceIpAddress: value.assignServiceIpAddress,
@@ -181,6 +186,7 @@ function Form({ first, original }: { first: Draft; original: Service | null }) {
         groups={
           <>
             <Reached {...props} />
+            <Scheduled {...props} />
             <More {...props} />
           </>
         }
@@ -232,6 +238,15 @@ function Reached(props: FieldsProps) {
       isOpen={error instanceof ApiError && (error.field ?? "") in reachOf(null)}
     >
       <ReachFields type="service" {...props} />
+    </Fold>
+  );
+}
+
+function Scheduled({ value, change, error }: FieldsProps) {
+  const isWrong = error instanceof ApiError && error.field === "schedule";
+  return (
+    <Fold title={scheduleWords.title} says={value.schedule.cron} isOpen={isWrong}>
+      <ScheduleFields value={value.schedule} onChange={(schedule) => change({ schedule })} error={error} />
     </Fold>
   );
 }

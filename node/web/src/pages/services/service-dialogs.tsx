@@ -6,6 +6,7 @@ import { endpointUrls, isBuiltIn, runsContainers } from "../../api/services.ts";
 import type { Environment, Service } from "../../api/types.ts";
 import { inEnvironment, store } from "../../context.ts";
 import { ReachFields, reachFields, reachOf } from "../../launch/reach.tsx";
+import { type ScheduleDraft, ScheduleFields, scheduleBody, scheduleOf } from "../../launch/schedule.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { go } from "../../router.ts";
@@ -76,7 +77,12 @@ export function EditService({ service, onClose }: Props) {
   const [first] = useState({ name: service.name ?? "", description: service.description ?? "", ...reachOf(service) });
   const [value, setValue] = useState(first);
   const change = (patch: Partial<typeof first>) => setValue({ ...value, ...patch });
-  const act = () => put(service.links["self"] ?? "", reachFields(changedFields(first, value), service));
+  const [schedule, setSchedule] = useState<ScheduleDraft | null>(null);
+  const act = () =>
+    put(service.links["self"] ?? "", {
+      ...reachFields(changedFields(first, value), service),
+      ...(schedule && { schedule: scheduleBody(schedule) }),
+    });
   return (
     <Ask title={words.editTitle(service.name ?? service.id)} verb={common.save} onClose={onClose} act={act}>
       {(error: Error | null) => (
@@ -93,6 +99,9 @@ export function EditService({ service, onClose }: Props) {
             value={value.description}
             onChange={(description) => change({ description })}
           />
+          {service.schedule && (
+            <ScheduleFields value={schedule ?? scheduleOf(service)} onChange={setSchedule} error={error} />
+          )}
           <ReachFields type={service.type} value={value} change={change} error={error} />
         </>
       )}

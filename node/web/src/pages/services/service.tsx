@@ -40,6 +40,7 @@ import { Links } from "./service-links.tsx";
 import { hasRules, restart, ServiceMenu, servicePath, serviceWords } from "./service-menu.tsx";
 import { Placement, placementTitle } from "./service-placement.tsx";
 import { isBehind, ServiceProblem, Waiting } from "./service-problem.tsx";
+import { Runs, runWords, ScheduleFacts } from "./service-runs.tsx";
 import { Labels, Ports } from "./service-settings.tsx";
 import { UpgradeInProgress } from "./service-upgrade.tsx";
 import { Versions, versionsTitle } from "./service-versions.tsx";
@@ -127,6 +128,7 @@ function tabsOf(service: Service): (Tab | false)[] {
   });
   return [
     isBalancer(service) && { id: "traffic", label: words.traffic, show: () => <Traffic service={service} /> },
+    !!service.schedule && part("runs", runWords.title, Runs),
     withSections(
       runs && part("containers", common.containers, Containers),
       !!service.selectorContainer && part("selected", words.selected, Selected),
@@ -156,7 +158,7 @@ function tabsOf(service: Service): (Tab | false)[] {
 }
 
 function Head({ service }: { service: Service }) {
-  const { activate, restart: mayRestart, upgrade } = service.actions;
+  const { activate, restart: mayRestart, run, upgrade } = service.actions;
   const stack = store.value?.row("environments", service.environmentId);
   return (
     <div class="page-head">
@@ -170,7 +172,8 @@ function Head({ service }: { service: Service }) {
       <Waiting service={service} />
       <div class="push">
         {activate && <ActionButton act={() => post(activate)}>{common.start}</ActionButton>}
-        {mayRestart && runsContainers(service) && (
+        {run && <ActionButton act={() => post(run)}>{runWords.runNow}</ActionButton>}
+        {mayRestart && runsContainers(service) && !service.schedule && (
           <ActionButton act={() => restart(service)}>{serviceWords.restart}</ActionButton>
         )}
         {upgrade && runsContainers(service) && (
@@ -218,8 +221,7 @@ function Facts({ service }: { service: Service }) {
   );
 }
 
-function ContainerFacts({ service }: { service: Service }) {
-  const urls = endpointUrls(service);
+function ScaleFacts({ service }: { service: Service }) {
   const mayScale = !!service.actions["update"];
   return (
     <>
@@ -236,6 +238,15 @@ function ContainerFacts({ service }: { service: Service }) {
           <ServiceFence service={service} hasFigures={isGlobal(service)} />
         </dd>
       </div>
+    </>
+  );
+}
+
+function ContainerFacts({ service }: { service: Service }) {
+  const urls = endpointUrls(service);
+  return (
+    <>
+      {service.schedule ? <ScheduleFacts service={service} /> : <ScaleFacts service={service} />}
       <div>
         <dt>{common.image}</dt>
         <dd>
