@@ -14,7 +14,7 @@ from node.capabilities.images.plan import find_image_users, needed_references
 from node.capabilities.monitoring.plan.simulation import settle
 from node.capabilities.volumes.plan.backups import last_backups, volumes_of_container
 from node.commands import Batch, DrainHost, MarkHostDown
-from node.model import Container, Host, State, TaskVolume
+from node.model import Container, Host, Service, State, TaskVolume
 from node.plan.leader.builder import finish
 from node.plan.leader.placement.scheduler import Scheduler, Unschedulable
 from node.plan.leader.placement.staying import AwaitedJobs, why_job_waits, why_pinned, why_unit_pinned
@@ -23,6 +23,7 @@ from node.state.host_removal import is_only_control, why_needed
 from node.state.jobs import has_ended
 from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import is_global
+from node.state.service_states import STATE_TRAITS
 from node.state.traffic.certificates import encoded_address
 from node.state.traffic.domains import domains_of
 from protocol.ids import NodeId
@@ -129,6 +130,8 @@ class _Comparison:
 
     def _of_container(self, row: Container, host: Host) -> Impact | None:
         """Return the fate of a container with its sidekicks; None if nobody would miss it."""
+        if (service := self.before.state.services.get(row.service_id or 0)) and service.schedule is not None:
+            return None if self.scenario.is_drain else self._of_scheduled_job(service, row, host)
         is_active = row.desired == "running" and not has_ended(row)
         is_last = not self.after.serves(row.service_id)
         if is_active and (new := self._successor(row)) is not None:
@@ -140,6 +143,17 @@ class _Comparison:
         if not is_active or (is_global(row.launch.labels) and not is_last):
             return None
         return replace(self._of_staying(row, "stays down"), is_outage=is_last)
+
+    def _of_scheduled_job(self, job: Service, row: Container, host: Host) -> Impact | None:
+        """Return the effect for a job whose last run was on a lost host; None if its next run goes elsewhere."""
+        if not job.runs or job.runs[-1].container_id != row.id:
+            return None
+        is_active = STATE_TRAITS[job.state].runs
+        if data := self._of_data(row, host, is_active=is_active, is_last=True):
+            return data
+        if is_active and (why := why_pinned(self.after.state, row)):
+            return Impact("stays", row.title, f"{row.title} misses its runs: {why}", is_outage=True)
+        return None
 
     def _successor(self, row: Container) -> Container | None:
         others = (each for each in self.after.wanted(row.service_id) if each.host_id != row.host_id)

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from node.capabilities.monitoring.plan.forecast import ForecastInputs, Impact, Scenario, forecast
-from node.commands import DeactivateService, MarkHostDown, UpdateService
-from node.model import DEFAULT_ENVIRONMENT_ID, Domain, HealthCheck, State, TaskVolume, VolumeTask
+from node.commands import DeactivateService, MarkHostDown, StartRun, UpdateRun, UpdateService
+from node.model import DEFAULT_ENVIRONMENT_ID, Domain, HealthCheck, Schedule, State, TaskVolume, VolumeTask
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
 from tests.fakes.states import done, launch, node_id, with_service
@@ -89,6 +89,19 @@ def test_drain_leaves_a_container_with_data_running() -> None:
 def test_global_service_is_not_missed_but_a_running_job_is() -> None:
     assert effects(settled(shop(scale=1, launch=launch(labels={GLOBAL_LABEL: "true"}))), 1) == []
     assert kinds(effects(settled(shop(scale=1, launch=launch(labels={START_ONCE: "true"}))), 1)) == [("stays", True)]
+
+
+@pytest.mark.parametrize(("volumes", "expected"), [((), []), (("rows:/rows",), [("data", True)])])
+def test_scheduled_job_is_missed_only_if_it_is_tied_to_the_host(
+    volumes: tuple[str, ...], expected: list[tuple[str, bool]]
+) -> None:
+    schedule = Schedule(cron="0 0 1 1 *", timeout_ms=60_000)
+    state = settled(shop(scale=0, schedule=schedule, launch=launch(data_volumes=volumes)))
+    for number in (1, 2):
+        state = settled(done(state, StartRun(id=1), at=NOW), Random(number))
+        assert kinds(effects(state, 1)) == expected
+        state = settled(done(state, UpdateRun(id=1, number=number, ends=True), at=NOW))
+    assert ([row.host_id for row in live(state)], kinds(effects(state, 1))) == ([1, 1], expected)
 
 
 def test_nothing_moves_without_a_majority_and_hosts_that_are_down_count() -> None:
