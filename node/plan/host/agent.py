@@ -37,9 +37,9 @@ from node.plan.host.agent_steps import (
     must_wait,
     stop_timeout_of,
 )
-from node.plan.host.isolation import has_only_internal_networks
 from node.plan.host.logins import login_warning, pull_login
 from node.plan.host.names import is_preferred, resolv_conf_of
+from node.plan.host.recreating import can_escape_isolation, has_unrecorded_volumes
 from node.plan.host.secret_files import HostSecrets
 from node.plan.host.shared_namespaces import (
     SharedNamespaces,
@@ -187,13 +187,13 @@ def host_steps(
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
-            twin_wait = twins.holds_back(row)
-            actions.waits += [now + TWIN_POLL_MS] if twin_wait else []
+            actions.waits += [now + TWIN_POLL_MS] if (twin_wait := twins.holds_back(row)) else []
             if not actions.kills(row, there) and actions.has_room_for(uuid):
                 shared, is_held = sharing.get(uuid), bool(twin_wait) or slots.holds_back(row)
                 step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
                 step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
-                step = _with_login(_unless_able_to_forge(step, row, there, state), row, state, host, actions)
+                step = _with_recreation(step, row, there, state)
+                step = _with_login(step, row, state, host, actions)
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
@@ -499,17 +499,15 @@ def _with_login(
     return step
 
 
-def _unless_able_to_forge(
+def _with_recreation(
     step: AnyAction | _Wait | None, row: Container, there: EngineContainer | None, state: State
 ) -> AnyAction | _Wait | None:
-    """Recreate a container instead of starting it, if its service has become internal since it was created.
-
-    It still has NET_RAW, and could forge its address in the moment between its start and the binding of its port.
-    """
-    if not isinstance(step, Start | Restart) or there is None or there.drops_net_raw or row.service_id is None:
+    """Remove a container instead of starting it if it must be recreated, and delay any recreation until it is safe."""
+    if there is None or row.desired == "removed" or row.removed is not None:
         return step
-    is_internal = has_only_internal_networks(state, row)
-    return _stop_or_remove(row.uuid, there, f"{row.title} has become internal") if is_internal else step
+    if isinstance(step, Start | Restart) and can_escape_isolation(state, row, there):
+        step = _stop_or_remove(row.uuid, there, f"{row.title} has become internal")
+    return None if isinstance(step, Remove) and has_unrecorded_volumes(row, there) else step
 
 
 def _restart(row: Container, there: EngineContainer, why: str) -> Restart:

@@ -757,3 +757,17 @@ def test_container_with_net_raw_never_starts_once_its_service_is_internal(drops_
     assert create.spec.launch.cap_drop == ("NET_RAW",)
     state = done(state, RestartContainer(id=1))
     assert [type(each) for each in steps(running)] == [Restart if drops_net_raw else Stop]
+
+
+def test_container_is_recreated_only_once_the_state_has_the_volume_that_it_wrote_when_it_stopped() -> None:
+    state, row = one(networks=(ServiceNetwork(name="back", is_internal=True),))
+    stopped = msgspec.structs.replace(exited(row, ran=60_000, ago=60_000), anonymous_volumes={"/data": "a" * 64})
+    first = plan_host(state, 1, (stopped,), FRESH, NOW, state_is_current=True)
+    assert first.actions == ()
+    state = done(state, ReportContainers(node=state.hosts[1].node, observations=first.observations))
+    assert [type(each) for each in plan_host(state, 1, (stopped,), FRESH, NOW, state_is_current=True).actions] == [
+        Remove
+    ]
+    (create,) = plan_host(state, 1, (), FRESH, NOW, state_is_current=True).actions
+    assert isinstance(create, Create)
+    assert create.spec.anonymous_volumes == stopped.anonymous_volumes
