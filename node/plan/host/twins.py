@@ -43,7 +43,7 @@ _SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server"
 _NO_SERVER = re.compile(
     r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
     r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
-    r"|set|:|true|done|fi|sleep|tail|echo|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
+    r"|set|:|true|done|fi|sleep|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
 )
 """The clients and utilities in a database's image that are known not to start its server."""
 _DEFAULT_FOLDERS = {
@@ -57,6 +57,8 @@ _OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/d
 _FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
 _SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
 _PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec|while|until|do|if|then|else) ")
+_NESTED = re.compile(r"(?:\$\(|`| -exec(?:dir)? )\s*([^\s)`]*)")
+"""Finds the programs of command substitutions, and those that `find` runs."""
 _CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
 _NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
 """Mount points that are never a server's data directory."""
@@ -211,7 +213,7 @@ def _programs(command: str) -> Iterator[str]:
     An entrypoint script counts only if it is given no program to run.
     """
     script = _SHELL.split(command[:MAX_COMMAND_CHARS], maxsplit=1)[-1]
-    for line in re.split(r"[;|\n]|(?<!>)&", script):
+    for line in re.split(r"[;|\n]|(?<!>)&", " ; ".join((script, *_NESTED.findall(script)))):
         if words := [word for word in _PREFIX.sub("", line).split() if "=" not in word]:
             yield next((word for word in words if "entry" not in word), words[0]).rpartition("/")[2]
 
