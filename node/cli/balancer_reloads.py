@@ -67,16 +67,20 @@ def _runs_somewhere(session: ApiSession, balancer: Json) -> bool:
     return any(each["hostUp"] for each in status["configs"]) if "configs" in status else bool(status["containers"])
 
 
-def wait_for_domains_of(session: ApiSession, ids: Collection[str]) -> None:
-    """Wait until the domains of the services or stacks with these ids are served, if they have any."""
+def wait_for_domains_of(session: ApiSession, ids: Collection[str], *, may_have_lost_some: bool = False) -> None:
+    """Wait until the domains of the services or stacks with these ids are served, if they have or had any.
+
+    Traefik's labels need no running balancer: they may be meant for another proxy, which has the ports.
+    """
     rows = session.list("domain") if session.settings.wait else ()
-    if any(row["serviceId"] in ids or row["environmentId"] in ids for row in rows):
-        wait_for_domains(session)
+    own = [row for row in rows if row["serviceId"] in ids or row["environmentId"] in ids]
+    if own or may_have_lost_some:
+        wait_for_domains(session, is_needed=any(row["source"] != "label" for row in own))
 
 
 def wait_for_stack_routes(session: ApiSession, stack_id: str) -> None:
-    """Wait until the load balancers and the domains of a stack are served as they are now, and removed ones no more."""
+    """Wait until the load balancers and the domains of a stack are served as they are now."""
     for row in session.list("lb", removed_null=""):
         if row["environmentId"] == stack_id:
             wait_for_reload(session, row["id"])
-    wait_for_domains(session, is_needed=any(row["environmentId"] == stack_id for row in session.list("domain")))
+    wait_for_domains_of(session, [stack_id], may_have_lost_some=True)

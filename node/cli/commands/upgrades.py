@@ -190,12 +190,12 @@ def upgrade(
     wait_for(session, [replace_fields(_goal(found), auto_rollback=rollback_after is not None)])
     if session.settings.wait:
         fail_if_rolled_back(session, found)
-    wait_for_domains_of(session, [found.id])
     if finish and session.settings.wait:
         call_action(session, found, "finishupgrade")
         wait_for(session, [_goal(found)])
     else:
         _print_next_steps(session, name)
+    wait_for_domains_of(session, [found.id])
     session.printer.one(found.row, f"{outcome_verb(session, 'upgraded')} {name}")
 
 

@@ -159,6 +159,13 @@ def test_every_way_to_change_a_domain_waits_for_haproxy(
     assert (result.code, "waiting for HAProxy" in result.err) == (3, True)
 
 
+def test_labels_for_another_proxy_need_no_balancer(typed: Typed) -> None:
+    typed(*WEB, "--port", "80:80", "--scale", "3")
+    rule = "traefik.http.routers.a.rule=Host(`a.example`)"
+    assert typed("service", "create", "shop/api", "nginx", "--port", "8000", "--label", rule).code == 0
+    assert "a.example" in typed("domain", "ls").out
+
+
 def test_domain_is_no_success_while_no_balancer_runs(typed: Typed) -> None:
     typed(*WEB, "--port", "80:80", "--scale", "3")
     result = typed("domain", "add", "shop/web", "a.example", "--wait-timeout", "1")
