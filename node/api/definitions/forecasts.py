@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple, get_args
 
+import trio
+
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
@@ -28,6 +30,8 @@ MAX_SCENARIOS = 100
 """Most hosts for which one request simulates a loss in turn."""
 MAX_EFFECTS = 200
 """Most effects that a forecast lists; outages come first."""
+_QUEUE = trio.CapacityLimiter(1)
+"""Lets only one forecast wait for the thread, so that many requests delay its other users by one forecast at most."""
 
 
 class _Forecast(NamedTuple):
@@ -74,7 +78,8 @@ async def _fetch(call: Call) -> list[_Forecast]:
     facts, found = ForecastInputs(now=call.now, voters=call.consensus.voters, image_hosts=image_hosts), []
     for each in scenarios:
         try:
-            effects = await off_loop(partial(forecast, call.state, environment_id, each, facts))
+            async with _QUEUE:
+                effects = await off_loop(partial(forecast, call.state, environment_id, each, facts))
         except UnsettledError:
             detail = "the simulated cluster does not come to rest: try again when no upgrade is in progress"
             raise ApiError("ServiceUnavailable", detail) from None

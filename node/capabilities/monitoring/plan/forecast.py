@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from node.capabilities.images.plan import find_image_users, needed_references
 from node.capabilities.monitoring.plan.simulation import settle
-from node.capabilities.volumes.plan.backups import last_backups, volumes_of_container
+from node.capabilities.volumes.plan.backups import last_backups, volumes_in, volumes_of_container
 from node.commands import Batch, DrainHost, MarkHostDown
 from node.model import Container, Host, Service, State, TaskVolume
 from node.plan.leader.builder import finish
@@ -24,6 +24,7 @@ from node.state.jobs import has_ended
 from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
+from node.state.tables.health import container_health
 from node.state.traffic.certificates import encoded_address
 from node.state.traffic.domains import domains_of
 from protocol.ids import NodeId
@@ -90,8 +91,9 @@ class _Deployment:
         return [row for row in rows if row.desired == "running" and row.host_id and self.state.hosts[row.host_id].up]
 
     def serves(self, service_id: int | None) -> bool:
-        """Return whether a container of the service runs."""
-        return any(row.seen.status == "running" for row in self.wanted(service_id))
+        """Return whether a container of the service runs, and is not known to be unhealthy."""
+        rows = self.wanted(service_id)
+        return any(row.seen.status == "running" and container_health(row) != "unhealthy" for row in rows)
 
 
 class _Comparison:
@@ -125,6 +127,7 @@ class _Comparison:
             yield from filter(None, (self._of_container(row, host) for row in primaries))
         if not self.scenario.is_drain:
             yield from self._of_quorums()
+            yield from self._of_unused_volumes()
             yield from self._of_images()
             yield from self._of_domains()
 
@@ -132,7 +135,7 @@ class _Comparison:
         """Return the fate of a container with its sidekicks; None if nobody would miss it."""
         if (service := self.before.state.services.get(row.service_id or 0)) and service.schedule is not None:
             return None if self.scenario.is_drain else self._of_scheduled_job(service, row, host)
-        is_active = row.desired == "running" and not has_ended(row)
+        is_active = any(part.desired == "running" and not has_ended(part) for part in self.before.index.unit_of(row))
         is_last = not self.after.serves(row.service_id)
         if is_active and (new := self._successor(row)) is not None:
             return self._of_move(row, new, is_last=is_last)
@@ -213,6 +216,14 @@ class _Comparison:
             name = state.environments[self.environment_id].orchestration
             what = f"{name.capitalize()} loses its majority"
             yield Impact("quorum", name, what, f"use at least three hosts; see `node {name} status`", is_outage=True)
+
+    def _of_unused_volumes(self) -> Iterator[Impact]:
+        """Yield the volumes that containers have left behind on the hosts, and that have no backup."""
+        ids = {host.id for host in self.hosts}
+        for each in finish(volumes_in(self.before.state, self.environment_id)):
+            if each.host.id in ids and not each.writers and (each.host.id, each.volume.name) not in self.backups:
+                what = f"the unused volume {each.volume.title} is lost: it has no backup"
+                yield Impact("data", each.volume.title, what, "if you still need it, see `node volume backup --help`")
 
     def _of_images(self) -> Iterator[Impact]:
         users = finish(find_image_users(self.before.state, self.environment_id)) if self.lost_images else {}

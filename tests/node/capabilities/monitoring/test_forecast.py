@@ -7,12 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from node.capabilities.monitoring.plan.forecast import ForecastInputs, Impact, Scenario, forecast
-from node.commands import DeactivateService, MarkHostDown, StartRun, UpdateRun, UpdateService
+from node.commands import DeactivateService, MarkHostDown, RemoveService, StartRun, UpdateRun, UpdateService
 from node.model import DEFAULT_ENVIRONMENT_ID, Domain, HealthCheck, Schedule, State, TaskVolume, VolumeTask
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL
 from tests.fakes.states import done, launch, node_id, with_service
-from tests.node.plan.leader.services.test_lifecycle import NOW, live, settled, shop
+from tests.node.plan.leader.services.test_lifecycle import NOW, live, report, settled, shop
 
 BUILT = "corral.internal/shop-web:0123456789ab"
 
@@ -102,6 +102,17 @@ def test_scheduled_job_is_missed_only_if_it_is_tied_to_the_host(
         assert kinds(effects(state, 1)) == expected
         state = settled(done(state, UpdateRun(id=1, number=number, ends=True), at=NOW))
     assert ([row.host_id for row in live(state)], kinds(effects(state, 1))) == ([1, 1], expected)
+
+
+def test_unhealthy_replica_is_no_substitute() -> None:
+    own = launch(data_volumes=("rows:/rows",), labels={"corral.volumes": "per-host"})
+    state = settled(shop(scale=2, launch=own))
+    other = next(row for row in live(state) if row.host_id == 2)
+    assert kinds(effects(report(state, other, replace(other.seen, paused=True)), 1)) == [("data", True)]
+
+
+def test_volume_of_a_removed_service_is_listed() -> None:
+    assert kinds(effects(settled(done(with_data(), RemoveService(id=1))), 1)) == [("data", False)]
 
 
 def test_nothing_moves_without_a_majority_and_hosts_that_are_down_count() -> None:
