@@ -162,6 +162,8 @@ def update_stack(txn: Txn, command: UpdateStack) -> Done:
         _check_unique_name(txn, row.environment_id, command.name, besides=row.id)
         services = (each for each in txn.table(Service).values() if each.stack_id == row.id and each.removed is None)
         check_rename(row, command.name, sorted(services, key=lambda each: each.id))
+        if command.name != row.name and row.running_redeploy is not None and row.id in txn.table(GitSource):
+            raise RefusedError("Conflict", f"stack {row.name} is being deployed from git: rename it afterwards", "name")
     txn.put(
         msgspec.structs.replace(
             row,

@@ -160,3 +160,12 @@ def test_source_goes_with_its_stack() -> None:
     for command in (SOURCE, c.RemoveStack(id=1), c.FinishStackRemoval(id=1)):
         replica.apply(command)
     assert not replica.state.git_sources
+
+
+def test_stack_keeps_its_name_while_it_is_deployed() -> None:
+    leader = Leader()
+    leader.begin()
+    with pytest.raises(RefusedError, match="rename it afterwards"):
+        leader.apply(c.UpdateStack(id=1, name="other"))
+    leader.run("a")
+    leader.apply(c.UpdateStack(id=1, name="other"))
