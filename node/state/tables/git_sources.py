@@ -32,8 +32,11 @@ MAX_LOG_CHARS = 20_000
 """How much of the end of a deployment's output is kept."""
 MAX_VARIABLE_CHARS = 65_536
 """Maximum length of all names and values of a source's variables together."""
-_SSH_URL = re.compile(r"(ssh://)?\w[\w.-]*@([A-Za-z0-9][\w.-]*)(?(1)(?::[0-9]{1,5})?/|:)[\w/~][\w.~+/-]*", re.ASCII)
-_PATH = re.compile(r"[\w.+@ /-]*", re.ASCII)
+_WORD = "A-Za-z0-9_"
+_SSH_URL = re.compile(
+    rf"(ssh://)?[{_WORD}][{_WORD}.-]*@([A-Za-z0-9][{_WORD}.-]*)(?(1)(?::[0-9]{{1,5}})?/|:)[{_WORD}/~][{_WORD}.~+/-]*"
+)
+_PATH = re.compile(rf"[{_WORD}.+@ /-]*")
 _HOST_KEY = re.compile(r"(?:[a-z0-9@.-]{1,64} [A-Za-z0-9+/=]{1,2048})?")
 
 
