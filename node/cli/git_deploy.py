@@ -16,7 +16,7 @@ import msgspec
 
 from node.capabilities.catalog.git import LISTED_BYTES, Git, GitError, limit_process
 from node.capabilities.catalog.job import FetchJob, FetchLimits
-from node.capabilities.git_deploys.job import DeployJob, FetchedHead
+from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.model import GitCommit
 
 MAX_CHECKOUT_BYTES = 1 << 30
@@ -73,12 +73,12 @@ def _run(job: FetchJob, scratch: Path) -> None:
     try:
         extract(git, head.commit.id, scratch / "checkout", job.limits)
     except (GitError, OSError, SystemExit) as error:
-        failure = str(error)
+        result = DeployResult(error=str(error))
     else:
         signal.alarm(0)  # From here on, the daemon limits the time.
         with redirect_stdout(sys.stderr):
-            failure = deploy_checkout(scratch / "checkout", msgspec.json.decode(line, type=DeployJob))
-    _answer(_printable(failure).encode())
+            result = deploy_checkout(scratch / "checkout", msgspec.json.decode(line, type=DeployJob))
+    _answer(msgspec.json.encode(msgspec.structs.replace(result, error=_printable(result.error))))
 
 
 def main() -> None:

@@ -66,7 +66,11 @@ def test_push_bad_push_and_rollback(site: Site) -> None:
     assert "building" in site.node(f"stack create site --git {site.url} --domain site.internal")
     assert site.page() == "first"
     hook = site.node("stack webhook create site").split()[0]
-    site.repository.commit({"README": "It is in no image."})
+    site.repository.commit({"README": "It is in no image.", ".dockerignore": "*.txt"})
+    assert "stack site is up to date" in site.node("stack redeploy site")
+    # Its build clears the cache.
+    assert "without the cache" in site.node(f"stack create other --git {site.url}")
+    site.repository.commit({"news.txt": "It is in no build context."})
     assert "stack site is up to date" in site.node("stack redeploy site")
     site.push("second")
     assert (call_webhook(), site.page()) == ("upgraded", "second")
@@ -74,7 +78,7 @@ def test_push_bad_push_and_rollback(site: Site) -> None:
     assert (call_webhook(), site.page()) == ("failed", "second")
     assert "exit code: 7" in site.node("stack git log site")
     site.node("stack rollback site")
-    assert (call_webhook(), site.page(), len(site.deployments())) == ("failed", "first", 4)
+    assert (call_webhook(), site.page(), len(site.deployments())) == ("failed", "first", 5)
 
 
 @pytest.mark.tier(4)

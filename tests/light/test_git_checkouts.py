@@ -18,7 +18,7 @@ from tests.light.test_backups import do
 PROGRAM = """
 import sys, msgspec, pathlib
 from node.cli.compose.checkouts import DeployJob, deploy_checkout
-print(deploy_checkout(pathlib.Path(sys.argv[1]), msgspec.json.decode(sys.argv[2], type=DeployJob)))
+print(deploy_checkout(pathlib.Path(sys.argv[1]), msgspec.json.decode(sys.argv[2], type=DeployJob)).error)
 """
 OUTSIDE = {"env": "A=canary", "compose.yaml": "services: {other: {image: canary}}", "Dockerfile": "FROM canary"}
 

@@ -1,6 +1,7 @@
-"""Stacks that follow a branch, in light clusters with real git servers. Their engine builds nothing."""
+"""Stacks that follow a branch, in light clusters with real git servers. Their engine only imitates builds."""
 
 import json
+import re
 import ssl
 import subprocess
 import tempfile
@@ -74,6 +75,23 @@ def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None
     do(node, "stack", "git", "rm", "shop")
     says(run(node, "stack", "git", "ls", "shop"), 1, "follows no branch")
     assert service(node, "web")["state"] == "active"
+
+
+def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tmp_path: Path) -> None:
+    def built(*words: str) -> list[str]:
+        do(node, "stack", *words, "shop")
+        return re.findall(r"Building shop-(\w+)", do(node, "stack", "git", "log", "shop"))
+
+    [node], repository = light.make(1), GitRepository(tmp_path / "git")
+    compose = "services: {a: {build: {context: a, args: [X]}}, b: {build: b}, c: {build: b, pull_policy: build}}"
+    files = {"compose.yaml": compose, "a/Dockerfile": "FROM x", "b/Dockerfile": "FROM x", "b/.dockerignore": "*.txt"}
+    repository.commit(files)
+    with repository.daemon() as url:
+        assert built("create", "--git", url) == ["a", "b", "c"]
+        for change, expected in (({"b/notes.txt": ""}, "c"), ({"b/code": ""}, "bc"), ({".env": "X=1"}, "ac")):
+            repository.commit(change)
+            assert built("redeploy") == list(expected)
+        assert built("git", "set", "--host-privileges") == ["a", "b", "c"]
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from node.auth.access import authenticate_issuer, effective_role
 from node.auth.deployment_keys import deployment_key
 from node.capabilities.catalog.job import FetchJob, FetchLimits
 from node.capabilities.git_deploys import plan
-from node.capabilities.git_deploys.job import DeployJob, FetchedHead
+from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import AdvanceGitDeployment, RedeployStack, ReportGitFetch
 from node.model import GitCommit, GitSource, Redeploy, RedeployStep, RefusedError
@@ -62,6 +62,8 @@ class GitDeployer:
     wakeup: Wakeup = field(default_factory=Wakeup)
     _polls: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(POLLS_AT_ONCE))
     _deployments: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(DEPLOYMENTS_AT_ONCE))
+    _input_digests: dict[int, dict[str, str]] = field(default_factory=dict)
+    """Those of each stack's latest DeployResult, by stack id. Without them, a deployment builds all images."""
 
     @property
     def part(self) -> Part:
@@ -82,6 +84,8 @@ class GitDeployer:
                 )
                 running = {row.id: row.running_redeploy for row in stacks if row.state == "active"}
                 wanted = {(stack_id, redeploy.number if redeploy else 0) for stack_id, redeploy in running.items()}
+                for stack_id in self._input_digests.keys() - running.keys():
+                    del self._input_digests[stack_id]
                 for key in tasks.keys() - wanted:
                     tasks.pop(key).cancel()
                 for key in sorted(wanted - tasks.keys()):
@@ -175,6 +179,7 @@ class GitDeployer:
         """Open a deployment, let the process carry it out, and return the result."""
         step = AdvanceGitDeployment(id=source.id, redeploy=redeploy.number)
         await self.replica.submit(msgspec.structs.replace(step, commit=commit))
+        digests = self._input_digests.pop(source.id, {})
         job = DeployJob(
             stack=self.replica.state.stacks[source.id].name,
             path=source.path,
@@ -182,14 +187,18 @@ class GitDeployer:
             domain=source.domain,
             api_url=f"{self.api_url}/v1/projects/1a{source.scope}",
             api_key=deployment_key(self.lasting_key(), source, source.next_deployment_number),
+            # A changed source may have more rights, and then must not keep what was built with fewer.
+            input_digests=digests if source.tried else {},
         )
         error = f"it was not done after {DEPLOY_TIMEOUT / 60:g} minutes"
         with trio.move_on_after(DEPLOY_TIMEOUT):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._copy_log, process, step)
-                error = (await _ask(process, job)).decode(errors="replace").strip()
-            if await process.wait() != 0:
-                error = error or f"the process has ended with the status {process.returncode}"
+                answer = await _ask(process, job)
+            error = f"the process has ended with the status {await process.wait()}"
+            with suppress(msgspec.DecodeError):
+                result = msgspec.json.decode(answer, type=DeployResult)
+                error, self._input_digests[source.id] = result.error, result.input_digests
         return plan.outcome_of_commit(commit.id, error)
 
     async def _copy_log(self, process: trio.Process, step: AdvanceGitDeployment) -> None:

@@ -1,7 +1,7 @@
 """Messages between the leader's daemon and the subprocess that deploys a commit (node.cli.git_deploy).
 
 Each is one line of JSON. The daemon sends a FetchJob, and the process answers with a FetchedHead. If that has a commit
-to deploy, the daemon may send a DeployJob. The process then writes its log to stderr, and to stdout why it has failed.
+to deploy, the daemon may send a DeployJob. The process then writes its log to stderr, and a DeployResult to stdout.
 """
 
 import msgspec
@@ -28,6 +28,17 @@ class DeployJob(msgspec.Struct, frozen=True, kw_only=True):
     api_url: str
     """The URL of the stack's environment in the API."""
     api_key: tuple[str, str]
+    input_digests: dict[str, str] = {}
+    """Those of the previous deployment's result."""
 
     def __repr__(self) -> str:
         return f"DeployJob({self.stack})"
+
+
+class DeployResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The outcome of a deployment."""
+
+    error: str = ""
+    """Why it has failed; empty if the commit serves."""
+    input_digests: dict[str, str] = {}
+    """The digest of the build context and options of each of the stack's images, by the image's reference."""

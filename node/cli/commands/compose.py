@@ -154,7 +154,7 @@ def _load_deployment(
     if warns:
         project = adapt_to_cluster(project, stack, report, where, uploads=deploys)
         project = with_revisions(project, stack, is_release=releases and not project.is_legacy)
-    return Deployment(project, stack, report)
+    return Deployment(project, stack, report, options.input_digests)
 
 
 def _finish(deployment: Deployment, names: Sequence[str], *, follows: bool = False) -> None:

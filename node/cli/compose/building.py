@@ -3,6 +3,7 @@
 A local image is stored on the cluster's hosts and is in no registry.
 """
 
+import hashlib
 import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
@@ -49,6 +50,9 @@ def resolve_built_images(
     `policy` applies to the services `named` (all if empty) and, unless `no_deps` is set, to their dependencies. `flags`
     names boolean build options to turn on, such as `no_cache`. Returns the references of the newly built images, by
     image name.
+
+    With `deployment.input_digests`, which this updates, an image that the stack runs is not built again from the same
+    inputs. After another stack's build the cache is empty, so the image would get a new id.
     """
     project, built = deployment.project, {}
     if not project.builds:
@@ -59,6 +63,9 @@ def resolve_built_images(
     wanted = {launch.image for each in configs for launch in launches_of(each.launch, each.sidekicks)}
     inventory, references = ImageInventory.ask(deployment.stack.session), {}
     running = sorted(image for row in deployment.stack.services.values() for image in images_of(row))
+    digests = {} if deployment.input_digests is None else deployment.input_digests
+    for reference in digests.keys() - running:
+        del digests[reference]
     units = (launches_of(each.config.launch, each.config.sidekicks) for each in project.services.values())
     is_privileged = any(any(host_privileges(launch)) for unit in units for launch in unit)
     for image, build in project.builds.items():
@@ -70,7 +77,13 @@ def resolve_built_images(
         is_missing = not known or (is_privileged and not in_use)
         if image in wanted and policy != "nothing" and (policy == "all" or build.is_always or is_missing):
             options = msgspec.structs.replace(build.options, **dict.fromkeys(flags, True))
-            known = built[build.name] = _build(deployment, inventory, replace(build, options=options))
+            digest = "" if deployment.input_digests is None else _digest_inputs(build)
+            if digest and in_use and digests.get(in_use) == digest and _is_listed(inventory, in_use):
+                deployment.report.info(f"Keeping {in_use}, whose build context has not changed")
+                known = in_use
+            else:
+                known = built[build.name] = _build(deployment, inventory, replace(build, options=options))
+                digests[known] = digest
         references[image] = known or local_reference(build.name)
     deployment.project = with_launches(project, lambda config, launch: _with_image(launch, references))
     return built
@@ -80,16 +93,35 @@ def _is_listed(inventory: ImageInventory, reference: str) -> bool:
     return any(each["image"] == reference for each in inventory.images)
 
 
+def _digest_inputs(build: ComposeBuild) -> str:
+    """Return a digest of a build's context and options; empty if it must run anyway, or `_build` will refuse it."""
+    from node.engine.build_context import digest_context
+
+    if not build.folder or build.is_always or build.options.no_cache or build.options.pull:
+        return ""
+    try:
+        context = digest_context(Path(build.folder), _read_dockerfile(build), _find_ignore_file(build))
+    except OSError:
+        return ""
+    # The path of the Dockerfile may have the checkout's random name.
+    options = msgspec.structs.replace(build.options, dockerfile="")
+    return hashlib.sha256(msgspec.json.encode((context, options))).hexdigest()
+
+
+def _find_ignore_file(build: ComposeBuild) -> Path:
+    own_rules = Path(build.folder, f"{build.options.dockerfile}.dockerignore")
+    return own_rules if own_rules.is_file() else Path(build.folder, ".dockerignore")
+
+
 def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuild) -> str:
     from node.engine.build_context import DOCKERFILE, pack_context
 
     body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
     folder, host_id = Path(build.folder), inventory.pick_host(build.name)
-    own_rules = folder / f"{build.options.dockerfile}.dockerignore"
 
     def pack(out: IO[bytes]) -> None:
         if build.folder:
-            pack_context(folder, dockerfile, own_rules if own_rules.is_file() else folder / ".dockerignore", out)
+            pack_context(folder, dockerfile, _find_ignore_file(build), out)
 
     try:
         if build.folder:

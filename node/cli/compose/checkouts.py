@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from node.capabilities.git_deploys.job import DeployJob
+from node.capabilities.git_deploys.job import DeployJob, DeployResult
 from node.cli.commands.compose import up
 from node.cli.compose.files import DEFAULT_FILES, FileOptions, choose_files, load_project, read_file
 from node.cli.compose.report import Report
@@ -61,8 +61,8 @@ def _is_importing() -> bool:
     return frame is not None
 
 
-def deploy_checkout(checkout: Path, job: DeployJob) -> str:
-    """Deploy the project in `checkout`, and return why that has failed; empty if it serves.
+def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
+    """Deploy the project in `checkout`, and return the outcome.
 
     The process's environment is cleared, and generated files are written to a new folder beside `checkout`.
     """
@@ -73,15 +73,16 @@ def deploy_checkout(checkout: Path, job: DeployJob) -> str:
     os.environ.clear()
     os.environ["HOME"] = str(generated)  # The command line finds no saved contexts there.
     connection = [f"--url={job.api_url}", f"--access-key={job.api_key[0]}", f"--secret-key={job.api_key[1]}"]
+    digests = dict(job.input_digests)
     try:
         with _as_cli_errors(job), confined_to((checkout, generated)):
-            options = prepare_project(checkout, generated, job)
+            options = replace(prepare_project(checkout, generated, job), input_digests=digests)
             up.main(["--detach", "--build", *connection], obj=options, standalone_mode=False)
     except CliError as error:
         error.show()
         # Everybody who sees the stack sees this. The cause may quote a build's output, and is only in the log.
-        return error.message.replace(f"{checkout}/", "")
-    return ""
+        return DeployResult(error=error.message.replace(f"{checkout}/", ""), input_digests=digests)
+    return DeployResult(input_digests=digests)
 
 
 @contextmanager

@@ -67,6 +67,8 @@ class Deployment:
     stack: RemoteStack
     report: Report
     """The logger for progress and warnings."""
+    input_digests: dict[str, str] | None = None
+    """What the stack's images were built from, by reference; None if nobody keeps track of that."""
     _done: int = 0
     _has_pulled: bool = False
 

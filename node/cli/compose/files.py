@@ -35,6 +35,8 @@ class FileOptions:
     """Whether --trust-stack-variables was given, which turns `check_stack_variables` off."""
     variables: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
     """The interpolation variables of the highest precedence."""
+    input_digests: dict[str, str] | None = None
+    """What earlier images were built from, which `up` reads and updates; None unless it deploys from git."""
 
     def command(self, *words: str) -> str:
         """Return a shell-quoted `node compose` command line for the same files and stack, ending in `words`."""

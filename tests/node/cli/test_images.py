@@ -14,7 +14,7 @@ from node.cli.local_images import add_image
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.compose.document import ComposeError
-from node.engine.build_context import DOCKERFILE, pack_context
+from node.engine.build_context import DOCKERFILE, digest_context, pack_context
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import read
@@ -131,3 +131,23 @@ def test_context_lacks_what_the_rules_exclude() -> None:
     pack_context(Path.cwd(), b"FROM x", Path(".dockerignore"), out := io.BytesIO())
     with tarfile.open(fileobj=io.BytesIO(out.getvalue())) as archive:
         assert set(archive.getnames()) == {"Dockerfile", "public.env", DOCKERFILE, ".dockerignore"}
+
+
+def test_digest_of_a_context_covers_contents_modes_and_links_but_not_times() -> None:
+    def digest(dockerfile: bytes = b"FROM x") -> str:
+        return digest_context(folder, dockerfile, folder / ".dockerignore")
+
+    (folder := Path("context")).mkdir()
+    (file := folder / "file").write_text("1")
+    (link := folder / "link").symlink_to("one")
+    seen = [digest()]
+    os.utime(file, (0, 0))
+    assert digest() == seen[0]
+    seen.append(digest(b"FROM y"))
+    file.write_text("2")
+    seen.append(digest())
+    file.chmod(0o755)
+    seen.append(digest())
+    link.unlink()
+    link.symlink_to("other")
+    assert len({*seen, digest()}) == 5
