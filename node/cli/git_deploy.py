@@ -41,13 +41,29 @@ def _printable(text: str) -> str:
 
 
 def extract(git: Git, commit_id: str, folder: Path, limits: FetchLimits) -> None:
-    """Write the files of a commit to `folder`, which must not exist. Raises GitError if they exceed the limits."""
+    """Write the files of a commit to `folder`, which must not exist, and close its parent to other users.
+
+    Raises GitError if the files exceed the limits.
+    """
     listed = git.run("ls-tree", "-r", "-t", "-l", "-z", commit_id, most_bytes=limits.files * LISTED_BYTES)
     sizes = re.findall(rb"(?:^|\0)\d+ blob \w+ +(\d+)\t", listed)
     if listed.count(b"\0") > limits.files or sum(map(int, sizes)) > MAX_CHECKOUT_BYTES:
         raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
     git.make_folder(folder)
     git.run(f"--work-tree={folder}", "read-tree", "--reset", "-u", commit_id)
+    _take_back(folder)
+
+
+def _take_back(checkout: Path) -> None:
+    """Lock git's user out of the checkout, so that nothing becomes a link between its check and its use."""
+    checkout.parent.chmod(0o700)
+    # A process may be inside already. Each folder is taken before it is listed, so its entries no longer change.
+    folders = [checkout]
+    while folders:
+        os.chown(folder := folders.pop(), os.geteuid(), os.getegid())
+        folder.chmod(0o755)
+        with os.scandir(folder) as entries:
+            folders += [Path(each) for each in entries if each.is_dir(follow_symlinks=False)]
 
 
 def _answer(line: bytes) -> None:
@@ -55,10 +71,12 @@ def _answer(line: bytes) -> None:
 
 
 def _run(job: FetchJob, scratch: Path) -> None:
-    """Answer the job, and the DeployJob that may follow. Git and its credentials are in `scratch`."""
+    """Answer the job, and the DeployJob that may follow. Git's user owns only folders below `scratch`."""
     git = None
     try:
-        git = Git(job, scratch)
+        scratch.chmod(0o711)
+        (scratch / "git").mkdir(0o700)
+        git = Git(job, scratch / "git")
         head = FetchedHead(commit=fetch_head(job, git), host_key=git.read_host_key())
     except (GitError, OSError, SystemExit) as error:
         head = FetchedHead(error=str(error))

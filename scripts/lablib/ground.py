@@ -48,6 +48,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "openssl": "openssl",
     "rsync": "rsync",
     "git": "git",
+    "sshd": "openssh-server",
     "slapd": "slapd",
     "ldapmodify": "ldap-utils",
 }

@@ -1,12 +1,13 @@
 """Catalogs for tests: real git servers on loopback, and a stand-in for tests of the API alone."""
 
 import base64
+import getpass
 import os
 import ssl
 import subprocess
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -15,6 +16,7 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 from node.capabilities.catalog.templates.template import OpenCatalog
 from node.commands import ReportCatalogRefresh
 from node.model import CatalogCopy, CatalogSource, GitRemote
+from scripts.lablib import ground
 
 COPY = CatalogCopy(commit="c" * 40, digest="d" * 64, size=1, templates=0, release="0.4", host_id=1)
 USER, PASSWORD = "ada", "open sesame"
@@ -71,13 +73,21 @@ class GitRepository:
     def daemon(self) -> Iterator[str]:
         """Serve it with `git daemon`, one for each connection, and yield its URL."""
         argv = ["git", "daemon", "--inetd", "--export-all", "--log-destination=none", f"--base-path={self.root}"]
-
-        class Handler(BaseRequestHandler):
-            def handle(self) -> None:
-                subprocess.run(argv, stdin=self.request, stdout=self.request, check=False)
-
-        with _serving(ThreadingTCPServer(("127.0.0.1", 0), Handler)) as address:
+        with _serving_each(argv) as address:
             yield f"git://{address}/shop"
+
+    @contextmanager
+    def ssh(self, host_key: str, deploy_key: str) -> Iterator[str]:
+        """Serve it with `sshd`, one for each connection, and yield its URL. Only `host_key` is a private key."""
+        ground.install({"sshd": "openssh-server"}, print)
+        Path("/run/sshd").mkdir(exist_ok=True)  # Its service would make this folder.
+        (self.root / "host_key").touch(0o600)
+        (self.root / "host_key").write_text(host_key)
+        (self.root / "authorized").write_text(f'restrict,command="git upload-pack {self.root}/shop" {deploy_key}\n')
+        options = (f"HostKey={self.root}/host_key", f"AuthorizedKeysFile={self.root}/authorized", "StrictModes=no")
+        argv = ["/usr/sbin/sshd", "-i", "-f", os.devnull, *(f"-o{each}" for each in options)]
+        with _serving_each(argv) as address:
+            yield f"ssh://{getpass.getuser()}@{address}/shop"
 
     @contextmanager
     def http(self, tls: ssl.SSLContext | None = None) -> Iterator[str]:
@@ -117,6 +127,16 @@ class _GitBackend(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.do_GET()
+
+
+def _serving_each(argv: list[str]) -> AbstractContextManager[str]:
+    """Run a program for each connection, as inetd does."""
+
+    class Handler(BaseRequestHandler):
+        def handle(self) -> None:
+            subprocess.run(argv, stdin=self.request, stdout=self.request, check=False)
+
+    return _serving(ThreadingTCPServer(("127.0.0.1", 0), Handler))
 
 
 @contextmanager

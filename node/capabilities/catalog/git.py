@@ -88,8 +88,8 @@ class Git:
             os.chown(path, self._user, self._user)
 
     def make_folder(self, path: Path) -> None:
-        """Create a folder in which git may write."""
-        path.mkdir()
+        """Create a folder that only git's user may enter. That user must be unable to write to its parent."""
+        path.mkdir(0o700)
         self._hand_over(path)
 
     def read_host_key(self) -> str:
@@ -110,10 +110,14 @@ class Git:
         return latest
 
     def fetch_head(self) -> str:
-        """Download the branch's head, which may have moved since `find_head`, and return its id. Raises GitError."""
+        """Download the branch's head, which may have moved since `find_head`, and return its id. Raises GitError.
+
+        This is the last contact with the server: the deploy key is deleted afterwards.
+        """
         self.run(
             "fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", self._job.url, self._ref
         )
+        (self._folder / "key").unlink(missing_ok=True)
         return self.run("rev-parse", "--verify", "FETCH_HEAD^{commit}").decode().strip()
 
     def run(self, *words: str, stdin: bytes = b"", most_bytes: int = 1 << 20, timeout: float | None = None) -> bytes:

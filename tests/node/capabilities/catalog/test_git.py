@@ -15,6 +15,7 @@ from node.capabilities.catalog.archive import open_archive
 from node.capabilities.catalog.git import USER as GIT_USER, Git, GitError
 from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
 from node.capabilities.catalog.store import ArchiveStore
+from node.capabilities.git_deploys.ssh_keys import new_deploy_key
 from node.cli.git_deploy import extract, fetch_head
 from tests.fakes.catalogs import PASSWORD, USER, GitRepository, template_files
 
@@ -137,7 +138,9 @@ def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository:
     repository.commit({".gitattributes": "src export-ignore"})
     with repository.daemon() as url, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
         job, checkout = FetchJob(url=url), Path(folder, "checkout")
-        commit = fetch_head(job, git := Git(job, Path(folder)))
+        Path(folder).chmod(0o711)
+        Path(folder, "git").mkdir()
+        commit = fetch_head(job, git := Git(job, Path(folder, "git")))
         assert commit is not None
         with pytest.raises(GitError, match="more than 5 files"):
             extract(git, commit.id, checkout, FetchLimits(files=5))
@@ -145,3 +148,25 @@ def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository:
         assert sorted(each.name for each in checkout.iterdir()) == [".gitattributes", "link", "src", "templates"]
         assert (checkout / "link").is_symlink()
         assert os.access(checkout / "src/main.go", os.X_OK)
+        assert {each.stat().st_uid for each in (checkout, *checkout.rglob("*")) if each.is_dir()} == {os.geteuid()}
+        assert [each.stat().st_mode & 0o777 for each in (checkout.parent, checkout)] == [0o700, 0o755]
+
+
+def test_fetch_over_ssh_needs_the_deploy_key_and_the_same_host_key(repository: GitRepository) -> None:
+    def fetch_with(url: str, key: str, host_key: str = "") -> str:
+        job = FetchJob(url=url, ssh_key=key, host_key=host_key)
+        with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+            commit = fetch_head(job, git := Git(job, Path(folder)))
+            assert commit is not None
+            assert commit.id == repository.git("rev-parse", "HEAD")
+            assert not Path(folder, "key").exists()
+            return git.read_host_key()
+
+    (key, public), (host_key, host_public), (other, _) = (new_deploy_key(Random(seed)) for seed in range(3))
+    with repository.ssh(host_key, public) as url:
+        assert fetch_with(url, key) == host_public
+        assert fetch_with(url, key, host_public) == host_public
+        with pytest.raises(GitError, match="give the deploy key read access"):
+            fetch_with(url, other, host_public)
+    with repository.ssh(other, public) as url, pytest.raises(GitError, match="the server has another host key"):
+        fetch_with(url, key, host_public)
