@@ -127,7 +127,9 @@ class Client:
             base_url=target.base,
             auth=auth,
             timeout=httpx.Timeout(TIMEOUT, connect=CONNECT_TIMEOUT),
-            transport=httpx.HTTPTransport(verify=tls_context(target), uds=target.socket),
+            transport=httpx.HTTPTransport(
+                verify=tls_context(target), uds=target.socket, local_address=target.source_address
+            ),
             headers=sent,
             follow_redirects=False,
             # Connect directly, without a proxy: it would see the keys.

@@ -100,6 +100,7 @@ def connection_options(*, env: bool = True) -> Callable[[F], F]:
             _option(
                 "--ca", "authority", metavar="FILE|sha256:DIGEST", help="Certificate authority to trust for https."
             ),
+            _option("--source-address", hidden=True),
             _option("--context", metavar="NAME", help="A saved context.", shell_complete=_complete("context")),
             _option(
                 *names,

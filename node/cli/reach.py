@@ -8,7 +8,7 @@ is an isolated set of hosts and services.
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
 from node.cli.contexts import Context, SavedContexts
@@ -44,6 +44,8 @@ class Target:
     """The CA to trust for https, as PEM text, a file path or `sha256:DIGEST`; None uses the system's trust store."""
     context_name: str | None = None
     """The saved context that this target comes from, if any."""
+    source_address: str | None = None
+    """The local address to connect from; None lets the kernel choose."""
 
     @property
     def place(self) -> str:
@@ -113,7 +115,7 @@ def pick_target(settings: Settings, variables: Mapping[str, str], saved: SavedCo
         prefix = _key_variables(variables)
         why = f"there is {'an' if there == 'access' else 'a'} {there} key and no {missing} key"
         raise CliError("only half of a key is set", why, f"set {prefix}_{missing.upper()}_KEY, or use --{missing}-key")
-    return target
+    return replace(target, source_address=settings.source_address)
 
 
 def _key_variables(variables: Mapping[str, str]) -> str:

@@ -23,6 +23,8 @@ class Settings:
     secret_key: str | None = None
     authority: str | None = None
     """The certificate authority to trust for https (--ca): a file or `sha256:DIGEST`."""
+    source_address: str | None = None
+    """The local address to connect from. The option is hidden, and for deployments from git."""
     context: str | None = None
     """The name of a saved context, which is an API URL with credentials."""
     environment: str | None = None

@@ -189,7 +189,8 @@ def _dial(target: Target) -> socket.socket:
             return _dial_unix(target.socket)
         url = urlsplit(target.base)
         port = url.port or (443 if url.scheme == "https" else 80)
-        plain = socket.create_connection((url.hostname or "", port), CONNECT_TIMEOUT)
+        source = (target.source_address, 0) if target.source_address else None
+        plain = socket.create_connection((url.hostname or "", port), CONNECT_TIMEOUT, source)
         if url.scheme != "https":
             return plain
         from node.cli.client import tls_context

@@ -4,6 +4,7 @@ import http.client
 import json
 import os
 import re
+import signal
 import socket
 import ssl
 import subprocess
@@ -15,6 +16,8 @@ from pathlib import Path
 from node.membership.api_certificate import ActiveCertificate
 from protocol.pki import certificate_from_der, names_of
 from scripts.lightlib.cluster import CLUSTER, ROOT, LightCluster, LightNode, eventually, run_node
+from tests.fakes.catalogs import GitRepository
+from tests.light.test_backups import do
 from tests.node.peers.certificates import ca_pem, show
 
 ELSEWHERE = "192.0.2.1"
@@ -141,3 +144,22 @@ def test_plain_http_from_elsewhere_is_refused_where_only_tls_is_taken(light: Lig
         typed = [*inside, sys.executable, "-m", "node", "status", "--socket", str(node.run / "api.sock")]
         said = subprocess.run(typed, cwd=ROOT, env=os.environ, capture_output=True, text=True, check=True, timeout=60)
         assert "from this host only" in said.stdout
+
+
+def test_node_that_is_bound_to_one_address_and_takes_only_tls_deploys_from_git(
+    light: LightCluster, tmp_path: Path
+) -> None:
+    repository = GitRepository(tmp_path / "git")
+    repository.commit({"Dockerfile": "FROM nginx"})  # A build also needs a websocket.
+    with network(tmp_path) as inside:
+        serve = [*inside, "git", "daemon", "--export-all", f"--base-path={repository.root}"]
+        with subprocess.Popen(serve, start_new_session=True) as server:
+            try:
+                node = light.host()
+                node.address = ELSEWHERE
+                words = ["start", *node.flags(), "--api-http", "loopback", "--dns-listen", f"{ELSEWHERE}:5353"]
+                light.launch(node, words, within=inside)
+                eventually(lambda: "this host is active" in node.log() or None, "it is active")
+                do(node, "stack", "create", "shop", "--git", "git://127.0.0.1/shop")
+            finally:
+                os.killpg(server.pid, signal.SIGKILL)

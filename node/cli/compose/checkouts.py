@@ -73,6 +73,8 @@ def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
     os.environ.clear()
     os.environ["HOME"] = str(generated)  # The command line finds no saved contexts there.
     connection = [f"--url={job.api_url}", f"--access-key={job.api_key[0]}", f"--secret-key={job.api_key[1]}"]
+    # A daemon that is bound to another address may still accept plain HTTP only from loopback.
+    connection.append("--source-address=127.0.0.1")
     digests = dict(job.input_digests)
     try:
         with _as_cli_errors(job), confined_to((checkout, generated)):
