@@ -48,7 +48,6 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "openssl": "openssl",
     "rsync": "rsync",
     "git": "git",
-    "sshd": "openssh-server",
     "slapd": "slapd",
     "ldapmodify": "ldap-utils",
 }

@@ -152,6 +152,7 @@ def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository:
         assert [each.stat().st_mode & 0o777 for each in (checkout.parent, checkout)] == [0o700, 0o755]
 
 
+@pytest.mark.tier(4)
 def test_fetch_over_ssh_needs_the_deploy_key_and_the_same_host_key(repository: GitRepository) -> None:
     def fetch_with(url: str, key: str, host_key: str = "") -> str:
         job = FetchJob(url=url, ssh_key=key, host_key=host_key)
