@@ -20,6 +20,8 @@ from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHe
 from node.model import GitCommit
 
 MAX_CHECKOUT_BYTES = 1 << 30
+MAX_DEPTH = 64
+"""Most levels of folders in a commit. Python could not delete a checkout with a thousand."""
 MAX_TEXT = 1000
 """Length at which an author, a subject or an error is cut before it is sent to the daemon."""
 
@@ -49,6 +51,8 @@ def extract(git: Git, commit_id: str, folder: Path, limits: FetchLimits) -> None
     sizes = re.findall(rb"(?:^|\0)\d+ blob \w+ +(\d+)\t", listed)
     if listed.count(b"\0") > limits.files or sum(map(int, sizes)) > MAX_CHECKOUT_BYTES:
         raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
+    if any(entry.count(b"/") > MAX_DEPTH for entry in listed.split(b"\0")):
+        raise GitError(f"the commit has more than {MAX_DEPTH} levels of folders")
     git.make_folder(folder)
     git.run(f"--work-tree={folder}", "read-tree", "--reset", "-u", commit_id)
     _take_back(folder)

@@ -76,6 +76,11 @@ class Git:
                 raise GitError(f"the leader has no {program}: `apt-get install {package}` on all hosts")
         self._config = _CONFIG | _pin_addresses(job)
         self._user = None if os.geteuid() != 0 else SSH_USER if job.ssh_key else USER
+        # These attributes could make a checked-out file many times larger than git lists it.
+        (folder / "bare/info").mkdir(parents=True)
+        (folder / "bare/info/attributes").write_text("* -ident -working-tree-encoding\n")
+        for name in ("bare/info/attributes", "bare/info", "bare"):
+            self._hand_over(folder / name)
         if job.ssh_key:
             for name, text in (("key", job.ssh_key), ("known_hosts", job.host_key and f"server {job.host_key}\n")):
                 (folder / name).touch(0o600)

@@ -135,7 +135,7 @@ def test_url_of_a_member_passes_the_ssrf_guard(tmp_path: Path, url: str) -> None
 def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository: GitRepository) -> None:
     (repository.root / "shop/link").symlink_to("/etc/passwd")
     (repository.root / "shop/src/main.go").chmod(0o755)
-    repository.commit({".gitattributes": "src export-ignore"})
+    repository.commit({".gitattributes": "src export-ignore\nsrc/id ident", "src/id": "$Id$"})
     with repository.daemon() as url, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
         job, checkout = FetchJob(url=url), Path(folder, "checkout")
         Path(folder).chmod(0o711)
@@ -147,9 +147,19 @@ def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository:
         extract(git, commit.id, checkout, job.limits)
         assert sorted(each.name for each in checkout.iterdir()) == [".gitattributes", "link", "src", "templates"]
         assert (checkout / "link").is_symlink()
+        assert (checkout / "src/id").read_text() == "$Id$"
         assert os.access(checkout / "src/main.go", os.X_OK)
         assert {each.stat().st_uid for each in (checkout, *checkout.rglob("*")) if each.is_dir()} == {os.geteuid()}
         assert [each.stat().st_mode & 0o777 for each in (checkout.parent, checkout)] == [0o700, 0o755]
+
+
+def test_commit_with_very_deep_folders_is_not_checked_out(repository: GitRepository) -> None:
+    repository.commit({"a/" * 65 + "file": ""})
+    with repository.daemon() as url, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        commit = fetch_head(job := FetchJob(url=url), git := Git(job, Path(folder)))
+        assert commit is not None
+        with pytest.raises(GitError, match="64 levels"):
+            extract(git, commit.id, Path(folder, "checkout"), job.limits)
 
 
 @pytest.mark.tier(4)
