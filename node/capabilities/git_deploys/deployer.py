@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from math import inf
+from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -23,7 +24,7 @@ from node.capabilities.git_deploys import plan
 from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import AdvanceGitDeployment, RedeployStack, ReportGitFetch
-from node.model import GitCommit, GitSource, Redeploy, RedeployStep, RefusedError
+from node.model import GitCommit, GitSource, Redeploy, RedeployStep, RefusedError, Stack
 from node.parts import Part
 from node.plan.internal_networks import admin_only_networks
 from node.ports import Replica, Unavailable
@@ -41,7 +42,8 @@ LOG_INTERVAL = 1.0
 """Least number of seconds between two writes of a deployment's output to the Raft log."""
 LOG_CHARS_PER_SECOND = 4000
 """The rate to which longer pauses limit those writes. Of faster output, only the end is kept."""
-POLLS_AT_ONCE, DEPLOYMENTS_AT_ONCE = 2, 4
+POLLS_AT_ONCE, DEPLOYMENTS_AT_ONCE = 2, 3
+"""Limits for each environment, so that the slow builds or servers of one delay no other."""
 
 log = logging.getLogger("corral.git")
 
@@ -60,8 +62,8 @@ class GitDeployer:
     """Where a process on this host reaches this node's API over TCP. On the unix socket it would be root."""
     now_ms: Callable[[], int]
     wakeup: Wakeup = field(default_factory=Wakeup)
-    _polls: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(POLLS_AT_ONCE))
-    _deployments: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(DEPLOYMENTS_AT_ONCE))
+    _limiters: WeakValueDictionary[tuple[int, int], trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
+    """The limiters that are in use, by environment id and limit."""
     _input_digests: dict[int, dict[str, str]] = field(default_factory=dict)
     """Those of each stack's latest DeployResult, by stack id. Without them, a deployment builds all images."""
 
@@ -90,18 +92,22 @@ class GitDeployer:
                     tasks.pop(key).cancel()
                 for key in sorted(wanted - tasks.keys()):
                     tasks[key] = trio.CancelScope()
-                    nursery.start_soon(self._follow, key[0], running[key[0]], tasks[key])
+                    nursery.start_soon(self._follow, state.stacks[key[0]], tasks[key])
                 # Nothing wakes this loop at the moment when a new leader has caught up.
                 is_busy = any(state.stacks[each].running_redeploy for each in state.git_sources)
                 await self.wakeup.wait(at_most=RETRY_DELAY if is_busy else POLL_INTERVAL if state.git_sources else inf)
 
-    async def _follow(self, stack_id: int, redeploy: Redeploy | None, scope: trio.CancelScope) -> None:
+    def _limiter(self, environment_id: int, limit: int) -> trio.CapacityLimiter:
+        return self._limiters.setdefault((environment_id, limit), trio.CapacityLimiter(limit))
+
+    async def _follow(self, stack: Stack, scope: trio.CancelScope) -> None:
+        stack_id, environment_id, redeploy = stack.id, stack.environment_id, stack.running_redeploy
         with scope:
             while True:
                 if redeploy is None:
                     await trio.sleep(POLL_INTERVAL)
                 try:
-                    async with self._deployments if redeploy else self._polls:
+                    async with self._limiter(environment_id, DEPLOYMENTS_AT_ONCE if redeploy else POLLS_AT_ONCE):
                         if source := self.replica.state.git_sources.get(stack_id):
                             await (self._redeploy(source, redeploy) if redeploy else self.poll(source))
                 except* (RefusedError, Unavailable, OSError) as errors:
