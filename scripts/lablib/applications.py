@@ -1,7 +1,7 @@
-"""Lab images of real applications: PostgreSQL, Python, MariaDB and WordPress, made from Debian's packages.
+"""Lab images of real applications: PostgreSQL, Patroni, Python, MariaDB and WordPress, made from Debian's packages.
 
-They have the names, users, volumes, stop signals and main variables of the official images, but the versions of the
-machine's Debian.  The packages are only unpacked; `recipes/NAME/setup.sh` then runs in a chroot, in place of their
+They have the names, users, volumes, stop signals and main variables of the official images, but the versions that
+Debian has.  The packages are only unpacked; `recipes/NAME/setup.sh` then runs in a chroot, in place of their
 installation scripts.  Each image is built when it is first needed, and `Lab.load` brings it to a host.
 """
 
@@ -32,6 +32,8 @@ class Recipe:
 
     packages: tuple[str, ...]
     image: Image
+    suite: str | None = None
+    """The suite of Debian that the packages come from, if the machine's may be too old."""
 
 
 RECIPES = {
@@ -47,6 +49,20 @@ RECIPES = {
             volumes=("/var/lib/postgresql/data",),
             stop_signal="SIGINT",
         ),
+    ),
+    # The base of docs/examples/postgres-ha, with the packages that its Dockerfile installs.
+    "patroni": Recipe(
+        ("postgresql", "patroni", "python3-etcd", "etcd-server", "curl"),
+        Image(
+            "postgres:17-trixie",
+            layers=(),
+            env={"PGDATA": "/var/lib/postgresql/data", "LANG": "C.UTF-8"},
+            command=("postgres",),
+            ports=("5432",),
+            volumes=("/var/lib/postgresql/data",),
+            stop_signal="SIGINT",
+        ),
+        suite="trixie",  # The Patroni of Debian 12 can lose commits when a partition heals.
     ),
     "python": Recipe(
         ("python3-pip", "python3-aiohttp", "python3-asyncpg"),
@@ -82,9 +98,9 @@ RECIPES = {
 
 
 def ensure(image: str, say: Callable[[str], None]) -> Archive:
-    """Return the archive of an image, named with or without its tag; build it first if the cache lacks it."""
-    name = image.partition(":")[0]
-    if name not in RECIPES or image not in (name, RECIPES[name].image.tag):
+    """Return the archive of an image, given its tag or its recipe's name; build it first if the cache lacks it."""
+    name = next((name for name, recipe in RECIPES.items() if image in (name, recipe.image.tag)), None)
+    if name is None:
         known = ", ".join(recipe.image.tag for recipe in RECIPES.values())
         raise LabError(f"the lab has no recipe for {image}: choose one of {known}", code=2)
     return cached_archive(name, [Path(__file__), *_sources(name)], lambda work: [_build(name, work)], say)
@@ -96,7 +112,7 @@ def _sources(name: str) -> list[Path]:
 
 def _build(name: str, work: Path) -> Image:
     recipe = RECIPES[name]
-    root = unpack(work, (*_BASE_PACKAGES, *recipe.packages), without=_UNUSED_PACKAGES)
+    root = unpack(work, (*_BASE_PACKAGES, *recipe.packages), without=_UNUSED_PACKAGES, suite=recipe.suite)
     (root / "recipe").mkdir()
     for source in _sources(name):
         shutil.copy(source, root / "recipe")

@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.lablib import ground
+from scripts.lablib import ground, suites
 from scripts.lablib.errors import LabError
 from scripts.lablib.imagetar import Image, write_archive
 from scripts.lablib.layout import cache_folder
@@ -107,17 +107,19 @@ def _images(layers: Path) -> list[Image]:
     return images
 
 
-def unpack(work: Path, packages: Sequence[str], *, without: tuple[str, ...] = ()) -> Path:
+def unpack(work: Path, packages: Sequence[str], *, without: tuple[str, ...] = (), suite: str | None = None) -> Path:
     """Download the packages and everything they need, and lay them out as one root folder.
 
-    Packages whose names begin with one of the prefixes in `without` are not unpacked.
+    Packages whose names begin with one of the prefixes in `without` are not unpacked.  Without a `suite` of
+    Debian, the packages come from the machine's apt sources.
     """
     debs, tree, status = work / "debs", work / "tree", work / "status"
     (debs / "partial").mkdir(parents=True)
     status.touch()
     ground.refresh_lists()
+    options = suites.fetch_lists(suite, work) if suite else []
     # An empty status file: what the machine happens to have installed must not change what is in the images.
-    options = [f"-oDir::State::status={status}", f"-oDir::Cache::archives={debs}", "-oAPT::Sandbox::User=root"]
+    options += [f"-oDir::State::status={status}", f"-oDir::Cache::archives={debs}", "-oAPT::Sandbox::User=root"]
     ground.apt([*options, "--yes", "--no-install-recommends", "--download-only", "install", *packages])
     for name in ("bin", "sbin", "lib", "lib64"):
         (tree / "usr" / name).mkdir(parents=True)

@@ -53,7 +53,8 @@ def fetch_with_libraries(suite: str, program: str, packages: Sequence[str]) -> P
     return script
 
 
-def _download(suite: str, packages: Sequence[str], work: Path) -> None:
+def fetch_lists(suite: str, work: Path) -> list[str]:
+    """Fetch a suite's package lists into the folder `work`, and return the options with which apt uses them."""
     (work / "lists" / "partial").mkdir(parents=True)
     (work / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {_find_mirror()} {suite} main\n")
     settings = {
@@ -68,7 +69,11 @@ def _download(suite: str, packages: Sequence[str], work: Path) -> None:
     }
     options = [f"-o{name}={value}" for name, value in settings.items()]
     ground.apt([*options, "update"])
-    ground.apt([*options, "download", *packages], cwd=work)
+    return options
+
+
+def _download(suite: str, packages: Sequence[str], work: Path) -> None:
+    ground.apt([*fetch_lists(suite, work), "download", *packages], cwd=work)
 
 
 def _find_mirror() -> str:
