@@ -12,6 +12,8 @@ from functools import lru_cache
 
 MAX_LENGTH = 200
 """Maximum characters of an expression, and of the name of a time zone."""
+_CHECK_FROM = 1_767_225_600_000
+"""2026-01-01 in epoch milliseconds. Earlier years do not count for whether an expression is due: zones change rules."""
 _FIELD = re.compile(r"(?:[0-9*,/-]|[A-Za-z]{3})+")
 """Leaves out cronsim's `L` and `#`, with which an expression that is never due takes a search of 50 years."""
 _ZONE = re.compile(r"[A-Z][\w+-]*(?:/[A-Z][\w+-]*){0,2}", re.ASCII)
@@ -35,12 +37,26 @@ def _unknown_zone(zone: str) -> ValueError:
 
 def check_cron(expression: str, zone: str) -> None:
     """Raise ValueError unless the time zone exists and the expression is valid and ever due."""
-    next_due(expression, zone, 0)
+    next_due(expression, zone, _CHECK_FROM)
+
+
+def next_due(expression: str, zone: str, after: int) -> int:
+    """Return the first due time that is later than `after`, both in epoch milliseconds; raise as `check_cron` does."""
+    if isinstance(found := _cached_search(expression, zone, after), str):
+        raise ValueError(found)
+    return found
 
 
 @lru_cache(maxsize=4096)
-def next_due(expression: str, zone: str, after: int) -> int:
-    """Return the first due time that is later than `after`, both in epoch milliseconds; raise as `check_cron` does."""
+def _cached_search(expression: str, zone: str, after: int) -> int | str:
+    """Return the due time or the error message.  Errors are cached too, since a search in vain takes longest."""
+    try:
+        return _search(expression, zone, after)
+    except ValueError as error:
+        return str(error)
+
+
+def _search(expression: str, zone: str, after: int) -> int:
     from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
     from cronsim import CronSim, CronSimError

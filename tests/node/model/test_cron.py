@@ -57,3 +57,10 @@ def test_unknown_time_zone_is_refused(zone: str) -> None:
 def test_time_beyond_the_calendar_is_an_ordinary_error() -> None:
     with pytest.raises(ValueError, match=r"never due|out of range"):
         next_due("* * * * *", "UTC", 2**62)
+
+
+def test_expression_that_was_only_due_before_its_zone_skipped_that_hour_is_refused() -> None:
+    in_skipped_hour = "*/60 2 25-31 3 */7"
+    assert next_due(in_skipped_hour, "Europe/Berlin", 0) == ms("1970-03-29T02:00+01:00")
+    with pytest.raises(ValueError, match="never due"):
+        check_cron(in_skipped_hour, "Europe/Berlin")

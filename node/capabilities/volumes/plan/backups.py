@@ -27,6 +27,8 @@ from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
 
+FALLBACK_MS = 24 * 3_600_000
+"""The interval between backups whose cron expression has no further due time."""
 FIRST_MS = 3_600_000
 """Longest delay from a container's creation to its first backup.
 
@@ -160,7 +162,12 @@ def schedule_of(state: State, row: Container) -> BackupSchedule | str:
 
 def _due_after(schedule: BackupSchedule, last: int) -> int:
     """Return when the backup is due that follows one at the time `last`."""
-    return last + schedule.every_ms if schedule.cron is None else next_due(*schedule.cron, last + SKEW_MS)
+    if schedule.cron is None:
+        return last + schedule.every_ms
+    try:
+        return next_due(*schedule.cron, last + SKEW_MS)
+    except ValueError:  # A change of a time zone's rules can leave a valid expression without further due times.
+        return last + FALLBACK_MS
 
 
 def _created(state: State, row: Container) -> int:

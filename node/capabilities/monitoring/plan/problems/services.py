@@ -147,7 +147,7 @@ def problems_of_services(
         if place % (ROWS_PER_STEP // 5) == 0:
             yield None
         if STATE_TRAITS[service.state].runs and service.schedule is not None:
-            yield _problem_of_runs(state, service, now)
+            yield from (_problem_of_runs(state, service, now), None)
         elif STATE_TRAITS[service.state].runs:
             tally = census.of_services.get(service.id) or ServiceTally()
             if problem := _problem_of(state, service, tally, outages, now):
