@@ -35,12 +35,22 @@ def start_run(txn: Txn, command: StartRun) -> Done:
             raise RefusedError("Conflict", f"{row.name} needs no run for this due time any more")
         row = replace(row, due_after=max(command.due, txn.at))
     run = JobRun(number=row.runs[-1].number + 1 if row.runs else 1, due=command.due, began=txn.at)
-    runs = (*row.runs, run)
-    txn.put(replace(row, runs=runs[-MAX_RUNS:]))
-    for dropped in runs[:-MAX_RUNS]:
-        if (container := _container_of(txn, row, dropped)) is not None:
-            set_container_desired(txn, SetContainerDesired(id=container.id, desired="removed", why=""))
+    dropped = _run_to_drop(row)
+    txn.put(replace(row, runs=(*(each for each in row.runs if each is not dropped), run)))
+    if dropped is not None and (container := _container_of(txn, row, dropped)) is not None:
+        set_container_desired(txn, SetContainerDesired(id=container.id, desired="removed", why=""))
     return Done("service", row.id)
+
+
+def _run_to_drop(service: Service) -> JobRun | None:
+    """Return the oldest run if there is no room for another, but never the last one that got a container.
+
+    That container may still be running on a host that does not answer, and it pins the job to its host.
+    """
+    if len(service.runs) < MAX_RUNS:
+        return None
+    last_placed = next((run for run in reversed(service.runs) if run.container_id is not None), None)
+    return next(run for run in service.runs if run is not last_placed)
 
 
 @handles(UpdateRun)

@@ -210,3 +210,17 @@ def test_first_backup_of_a_job_is_not_put_off_by_each_new_container() -> None:
     cluster.run(0)
     due, _ = next_backup(cluster.state, cluster.state.hosts[1], cluster.now) or (0, None)
     assert due == cluster.job.created + FIRST_MS
+
+
+@pytest.mark.parametrize(
+    ("labels", "view"), [({MOVE_LABEL: "no"}, H1_LOST), ({}, replace(H1_LOST, lost=frozenset()))], ids=["pin", "silent"]
+)
+def test_job_waits_for_the_host_of_its_running_container_however_many_runs_fail(
+    labels: dict[str, str], view: ClusterView
+) -> None:
+    cluster = Cluster(labels=labels)
+    cluster.wait(12 * HOUR)
+    cluster.view = view
+    for _ in range(MAX_RUNS + 2):
+        cluster.wait(DAY)
+    assert [(run.number, run.container_id) for run in cluster.job.runs] == [(1, 1), *((n, None) for n in range(5, 9))]
