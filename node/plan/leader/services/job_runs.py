@@ -100,13 +100,20 @@ def _add_container(plan: PlanBuilder, service: Service, run: JobRun, earlier: li
 
 
 def _place(plan: PlanBuilder, service: Service, earlier: list[Container]) -> Placement | Unschedulable:
-    """Prefer the host of the last run, which has the image.  What the `earlier` containers reserve counts as free."""
+    """Choose the host with the job's anonymous volumes, or else prefer that of the last run, which has the image.
+
+    What the `earlier` containers reserve counts as free.
+    """
     search = plan.scheduler.search_for(service)
-    if not earlier:
-        return search.place_in(service, 1)
-    *older, last = earlier
-    with without_containers(plan.allocations, older):
-        there = search.place_replacement(last)
-    if not isinstance(there, Unschedulable):
-        return search.place_on(plan.state.hosts[there.host_id])  # `there` may have the address of an older one.
-    return there if anonymous_data(last) or service.launch.labels.get(MOVE_LABEL) == "no" else search.place()
+    if not earlier or plan.scheduler.volumes(service.environment_id).slots_with_data(service):
+        with without_containers(plan.allocations, earlier):
+            there = search.place_in(service, 1)
+    else:
+        last = next((row for row in reversed(earlier) if anonymous_data(row)), earlier[-1])
+        with without_containers(plan.allocations, [row for row in earlier if row is not last]):
+            there = search.place_replacement(last)
+        is_pinned = bool(anonymous_data(last)) or service.launch.labels.get(MOVE_LABEL) == "no"
+        if isinstance(there, Unschedulable) and not is_pinned:
+            return search.place()
+    # `there` may have the address of an earlier container.
+    return there if isinstance(there, Unschedulable) else search.place_on(plan.state.hosts[there.host_id])

@@ -224,3 +224,32 @@ def test_job_waits_for_the_host_of_its_running_container_however_many_runs_fail(
     for _ in range(MAX_RUNS + 2):
         cluster.wait(DAY)
     assert [(run.number, run.container_id) for run in cluster.job.runs] == [(1, 1), *((n, None) for n in range(5, 9))]
+
+
+def run_with_anonymous_volume(cluster: Cluster) -> None:
+    cluster.apply(c.StartRun(id=1))
+    cluster.wait(0)
+    cluster.report(status="exited", exit_code=0, anonymous_volumes={"/data": "rows"})
+
+
+def test_run_follows_its_anonymous_volume_although_an_older_run_was_elsewhere() -> None:
+    cluster = Cluster()
+    cluster.run(0)
+    cluster.apply(c.DrainHost(id=1))
+    run_with_anonymous_volume(cluster)
+    cluster.apply(c.SetHostState(id=1, state="active"))
+    home = cluster.container.host_id
+    cluster.apply(c.SetContainerDesired(id=cluster.container.id, desired="removed", why=""))
+    cluster.wait(0)
+    cluster.run(0)
+    assert (cluster.container.host_id, cluster.container.anonymous_volumes) == (home, {"/data": "rows"})
+
+
+def test_run_that_could_not_start_does_not_unpin_a_job_from_its_anonymous_volume() -> None:
+    cluster = Cluster()
+    run_with_anonymous_volume(cluster)
+    cluster.wait(12 * HOUR)
+    cluster.report(status="error", message="no such image")
+    cluster.apply(c.DrainHost(id=1))
+    cluster.wait(DAY)
+    assert (cluster.last.number, cluster.last.container_id) == (3, None)
