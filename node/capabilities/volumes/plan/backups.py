@@ -185,8 +185,9 @@ def _candidates(state: State, host_id: int | None) -> Steps[list[tuple[int, Cont
     for row in reversed([row for row in state.containers.values() if row.host_id and host_id in (None, row.host_id)]):
         slot = row.service_id or -row.id, row.number or -(row.host_id or 0), row.sidekick
         if row.desired != "removed" and row.removed is None and slot not in slots:
-            slots.add(slot)
-            own = container_settings(row, state.services.get(row.service_id or 0))
+            own = container_settings(row, service := state.services.get(row.service_id or 0))
+            if own or row.seen.starts or service is None or service.schedule is None:
+                slots.add(slot)  # A job's run that never started leaves the backups to the run before it.
             has_mounts = (own or row.seen.starts) and (row.launch.data_volumes or row.anonymous_volumes)
             if "every" in own or (has_mounts and not row.launch.is_system and not row.launch.is_balancer):
                 found.append((0 if "every" in own else 1 if own else 2, row))

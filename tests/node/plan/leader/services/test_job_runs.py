@@ -19,6 +19,7 @@ from tests.fakes.planning import plan
 from tests.fakes.problems import problems_in
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, launch, node_id, reports, with_stack
+from tests.node.state.tables.test_volume_backups import with_database
 
 HOUR = 3_600_000
 DAY = 24 * HOUR
@@ -253,3 +254,22 @@ def test_run_that_could_not_start_does_not_unpin_a_job_from_its_anonymous_volume
     cluster.apply(c.DrainHost(id=1))
     cluster.wait(DAY)
     assert (cluster.last.number, cluster.last.container_id) == (3, None)
+
+
+def test_run_that_could_not_start_leaves_the_job_in_the_backups_of_its_environment() -> None:
+    cluster = Cluster()
+    cluster.restore(with_database().state)
+    cluster.apply(c.SetBackupSchedule(id=1, backup={"every": "1h"}))
+    cluster.apply(c.RemoveService(id=1))
+    job_id = cluster.apply(replace(JOB, launch=launch(data_volumes=("rows:/rows",)))).id
+    cluster.wait(0)
+    for status in ("exited", "error"):
+        cluster.apply(c.StartRun(id=job_id))
+        for command in plan(cluster.state, cluster.view, cluster.now, cluster.rng):
+            cluster.apply(command)
+        row = cluster.state.containers[cluster.state.services[job_id].runs[-1].container_id or 0]
+        seen = replace(row.seen, status=status, starts=int(status == "exited"), exit_code=0)
+        report = c.Observation(container_id=row.id, seen=seen)
+        cluster.apply(c.ReportContainers(node=node_id(row.host_id or 0), observations=(report,)))
+        cluster.wait(0)
+        assert next_backup(cluster.state, cluster.state.hosts[row.host_id or 0], cluster.now) is not None
