@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from node.commands import RestartContainer
 from node.model import Container, Service
+from node.model.health import REINITIALIZING_TIMEOUT
 from node.plan.host.agent_steps import backoff_ms
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, has_settled, is_reachable, removal, why_unit_stays
@@ -37,7 +38,7 @@ def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Contai
     busy = max(0, service.scale - len(running)) + starting
     healthy = sum(has_settled(plan, row) for row in running)
     due = [each for each in unhealthy if _may_replace(each, healthy)]
-    replaceable = [each for each in due if not _is_too_soon(plan, each)]
+    replaceable = [each for each in due if not _is_too_soon(plan, each) and not _has_just_returned(plan, each)]
     for part in replaceable[: max(0, max(1, service.scale // BATCH_DIVISOR) - busy)]:
         if why_unit_stays(plan, part) is None:
             plan.emit(removal(part, f"unhealthy: {unhealthy_reason(part)}"))
@@ -54,6 +55,17 @@ def _is_too_soon(plan: PlanBuilder, row: Container) -> bool:
     age = plan.now - (row.since or row.created)
     # If the clock was set back, that must not add to the delay.
     return 0 <= age < backoff_ms(plan.count_replaced(row) + max(0, row.seen.starts - 1))
+
+
+def _has_just_returned(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container ran while its host was away, and has not had its reinitializing timeout since the return.
+
+    The checks that failed during a partition say nothing about the container, and take some time to pass again.
+    """
+    returned = plan.state.hosts[row.host_id or 0].since or 0
+    check = row.health_check
+    timeout_ms = REINITIALIZING_TIMEOUT if check is None else check.reinitializing_timeout_seconds * 1000
+    return (row.since or row.created) < returned and 0 <= plan.now - returned < timeout_ms
 
 
 def _unhealthy_parts(plan: PlanBuilder, row: Container) -> list[Container]:

@@ -9,6 +9,8 @@ import pytest
 
 from node.commands import (
     Batch,
+    MarkHostDown,
+    MarkHostUp,
     Observation,
     ReportContainers,
     RestartContainer,
@@ -267,3 +269,20 @@ def test_rollback_begins_with_the_new_container_that_is_not_healthy() -> None:
     assert [row.id for row in wanted(state)] == [3, 4]
     state = planned(done(state, RollBackUpgrade(id=1)))
     assert [row.id for row in wanted(state)] == [2, 3]
+
+
+def test_container_that_failed_its_checks_while_its_host_was_away_gets_time_to_pass_them() -> None:
+    state = healthy_shop(1)
+    host_id, returned = state.containers[1].host_id or 0, NOW + 100_000
+    state = judged(done(state, MarkHostDown(id=host_id, why=""), at=NOW), healthy=False)
+    state = done(state, MarkHostUp(id=host_id, why=""), at=returned)
+    assert container_health(state.containers[1]) == "unhealthy"
+
+    def is_replaced(now: int) -> bool:
+        return any(isinstance(each, SetContainerDesired) for each in plan(state, ALL_UP, now, Random(1)))
+
+    assert (is_replaced(returned), is_replaced(returned + 59_999), is_replaced(returned + 60_000)) == (
+        False,
+        False,
+        True,
+    )
