@@ -8,13 +8,12 @@ import os
 import re
 import signal
 import sys
-import tempfile
 from contextlib import redirect_stdout
 from pathlib import Path
 
 import msgspec
 
-from node.capabilities.catalog.git import LISTED_BYTES, Git, GitError, limit_process
+from node.capabilities.catalog.git import LISTED_BYTES, Git, GitError, limit_process, scratch_folder
 from node.capabilities.catalog.job import FetchJob, FetchLimits
 from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.model import GitCommit
@@ -107,7 +106,7 @@ def main() -> None:
     job = msgspec.json.decode(sys.stdin.buffer.readline(), type=FetchJob)
     limit_process(job.limits)
     os.umask(0o022)  # The modes of files reach images and containers.
-    with tempfile.TemporaryDirectory(prefix="corral-git-", dir="/var/tmp") as scratch:
+    with scratch_folder() as scratch:
         try:
             _run(job, Path(scratch).resolve())
         finally:  # The daemon sends this signal as soon as it has its answer, and the folder must still go.

@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -29,6 +30,11 @@ USER = 65533
 """The uid that git runs as. It belongs to no account, so no other process can read git's environment."""
 SSH_USER = 65534
 """The uid of `nobody`, as which git runs for SSH URLs: ssh refuses a uid without an account."""
+SCRATCH_PARENT = Path("/var/tmp")
+"""Where repositories are fetched to. Git's user cannot enter the data folder, and /tmp may be in memory."""
+SCRATCH_PREFIX = "corral-git-"
+ABANDONED_AFTER = 2 * 3600
+"""Seconds after which a scratch folder has no process any more: twice the time limit of a deployment."""
 MAX_MEMORY = 2 << 30
 """The address space limit of this process and of each git process, in bytes."""
 LISTED_BYTES = 512
@@ -285,12 +291,23 @@ def limit_process(limits: FetchLimits) -> None:
     signal.setitimer(signal.ITIMER_REAL, limits.timeout)
 
 
+def scratch_folder(parent: Path = SCRATCH_PARENT) -> "tempfile.TemporaryDirectory[str]":
+    """Return a new temporary folder for `Git`, after deleting those that a SIGKILL or a power loss has left behind.
+
+    They can hold a checkout of a private repository, or its deploy key.
+    """
+    for path in parent.glob(f"{SCRATCH_PREFIX}*"):
+        with suppress(OSError, RecursionError):
+            if time.time() - path.lstat().st_mtime > ABANDONED_AFTER:
+                shutil.rmtree(path)  # This refuses a symbolic link, which any user could put here.
+    return tempfile.TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=parent)
+
+
 def main() -> None:
     job = msgspec.json.decode(sys.stdin.buffer.read(), type=FetchJob)
     limit_process(job.limits)
     try:
-        # Git's user cannot enter the data folder, and /tmp may be in memory.
-        with tempfile.TemporaryDirectory(prefix="corral-git-", dir="/var/tmp") as folder:
+        with scratch_folder() as folder:
             result = fetch(job, Git(job, Path(folder)))
     except (GitError, OSError, SystemExit) as error:
         result = FetchResult(error=str(error))

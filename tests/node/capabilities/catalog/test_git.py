@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from node.capabilities.catalog.archive import open_archive
-from node.capabilities.catalog.git import USER as GIT_USER, Git, GitError
+from node.capabilities.catalog.git import USER as GIT_USER, Git, GitError, scratch_folder
 from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
 from node.capabilities.catalog.store import ArchiveStore
 from node.capabilities.git_deploys.ssh_keys import new_deploy_key
@@ -181,3 +181,14 @@ def test_fetch_over_ssh_needs_the_deploy_key_and_the_same_host_key(repository: G
             fetch_with(url, other, host_public)
     with repository.ssh(other, public) as url, pytest.raises(GitError, match="the server has another host key"):
         fetch_with(url, key, host_public)
+
+
+def test_only_abandoned_scratch_folders_are_deleted(tmp_path: Path) -> None:
+    for name in ("corral-git-old", "corral-git-busy", "other"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "key").touch()
+    (tmp_path / "corral-git-link").symlink_to("other")
+    for name in ("corral-git-old", "corral-git-link", "other"):
+        os.utime(tmp_path / name, (0, 0), follow_symlinks=False)
+    scratch_folder(tmp_path).cleanup()
+    assert {path.parent.name for path in tmp_path.glob("*/key")} - {"corral-git-link"} == {"corral-git-busy", "other"}
