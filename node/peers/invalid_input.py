@@ -14,6 +14,8 @@ from protocol.errors import DecodeError, ProtocolError
 WARN_INTERVAL = 60.0
 MAX_WARNED = 1024
 """Maximum number of (kind, source) pairs whose last warning is remembered for the rate limit."""
+_X509_HOSTNAME_MISMATCH = 62
+"""OpenSSL's code for a certificate that has another name than the expected one."""
 
 log = logging.getLogger("corral.refused")
 
@@ -91,5 +93,7 @@ def _is_tls(error: BaseException | None) -> bool:
 def _describe(error: BaseException) -> str:
     cause = error.__cause__ if _is_tls(error.__cause__) else error
     if isinstance(cause, ssl.SSLCertVerificationError):
+        if getattr(cause, "verify_code", None) == _X509_HOSTNAME_MISMATCH:
+            return "another node answers at this address"
         return f"its certificate is not of this cluster: {cause}"
     return f"TLS failed: {cause}" if isinstance(cause, ssl.SSLError) else str(cause)

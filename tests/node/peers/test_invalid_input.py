@@ -16,6 +16,7 @@ from node.peers.credentials import server_name, stranger_context
 from node.peers.invalid_input import WARN_INTERVAL, InvalidInput, InvalidInputLog
 from node.peers.rpc import RequestFailedError
 from protocol.errors import DecodeError
+from protocol.ids import NodeId
 from protocol.messages import SINCE, Kind
 from protocol.wire import MAX_FRAME_BYTES, Frame, FrameReader, encode_frame
 from tests.node.peers.certificates import ca_pem, credentials_of
@@ -230,3 +231,12 @@ def test_senders_without_number_are_not_remembered_without_end() -> None:
 )
 def test_what_the_network_does_is_no_bad_input(error: Exception, is_bad: bool) -> None:
     assert InvalidInputLog().note_error(error, "somebody", 1.0) is is_bad
+
+
+async def test_node_at_the_address_of_another_is_not_called_a_stranger(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with pair(tmp_path) as (a, b):
+        assert await b.link.ask_unpooled(NodeId("c" * 32), ("127.0.0.1", a.port), Kind.FAILED, b"") is None
+    assert "another node answers" in caplog.text
+    assert "not of this cluster" not in caplog.text
