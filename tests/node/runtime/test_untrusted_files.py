@@ -18,7 +18,7 @@ OWN_FILES = {
     "secret_folder.py": 4,
     "project_mounts.py": 6,
     "tree_sync.py": 4,
-    "build_context.py": 2,
+    "build_context.py": 3,
     "buildkit.py": 2,
     "data_folders.py": 1,
     "image_backups.py": 6,
