@@ -16,6 +16,7 @@ from node.cli.names import NamedRow
 from node.cli.options import F, all_options, connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, clean, parse_span, render_moment, render_span
 from node.cli.session import ApiSession, pass_session
+from node.cli.settings import WAIT_TIMEOUT
 
 Json = dict[str, Any]
 
@@ -96,7 +97,7 @@ def run(session: ApiSession, service: str) -> None:
     if found.row["state"] in ("inactive", "deactivating"):
         raise CliError(f"{name} cannot run while it is {found.row['state']}", try_=f"`node service start {name}`")
     number = session.act("service", found.id, "run")["runs"][0]["number"]
-    limit = found.row["schedule"]["timeoutMillis"] / 1000 if session.settings.wait_timeout is None else 0
+    limit = WAIT_TIMEOUT + found.row["schedule"]["timeoutMillis"] / 1000
     subject = f"run {number} of {name}"
 
     def poll() -> PollResult[Json]:
@@ -104,9 +105,9 @@ def run(session: ApiSession, service: str) -> None:
         if (own := next((each for each in kept if each["number"] == number), None)) is None:
             raise CliError(f"{subject} has ended, and is no longer kept", try_=f"see `node history {name}`")
         line = clean(f"{subject}: {own['message'] or own['state']}")
-        return PollResult({"id": number, **own}, own["state"] != "running", [line], extra_timeout=limit)
+        return PollResult({"id": number, **own}, own["state"] != "running", [line])
 
-    result = follow(session, poll, subject, f"see `node service runs {name}`")
+    result = follow(session, poll, subject, f"see `node service runs {name}`", default_timeout=limit)
     if result["state"] == "failed":
         container = result["instanceId"]
         log = last_lines(session, {"id": container}) if container else ()
