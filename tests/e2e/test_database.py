@@ -143,6 +143,9 @@ def test_clone_by_a_one_off_or_an_upgrade_does_not_start(database: Database) -> 
     database.wait_ready(database.home())
     for words in ("run db", "run db postgres", "run -d db postgres", "run -e A=1 db postgres -p 5433"):
         assert_refused_as_twin(database.compose(words, db=SERVER))
+    # Nothing in these commands names the server, as with a script.
+    for words in ("run -u postgres db pg_ctl start", "run -T db sh"):
+        assert_refused_as_twin(database.compose(words, db=SERVER))
     assert "template1" in database.compose("run --rm db psql -h db -l", db=SERVER).stdout
     assert_refused_as_twin(database.compose("up -d --upgrade", db=SERVER, other=SERVER))
     create = f"node service create clone/copy {SERVER['image']} -v clone_data:/var/lib/postgresql/data"

@@ -98,12 +98,7 @@ class Twins:
             is_similar = bool(common) and _is_similar(row, other)
             name = common if is_similar and self._has_same_command(row, other) else self._common_database(row, other)
             if name and self._has_priority(other, row):
-                message = (
-                    f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: stop or"
-                    " remove one of the two, or use another volume; if one only reads, mount it there with `:ro`; the"
-                    f" label {VOLUMES_LABEL}={SHARED} permits both"
-                )
-                return TwinWait(message, yields=True)
+                return TwinWait(_describe_conflict(row, other, name), yields=True)
             is_remote = bool(name) and other.host_id != row.host_id
             if is_remote and self._may_start_unseen(other):
                 advice = f"if this lasts, remove {other.title} or its service"
@@ -207,6 +202,17 @@ class Twins:
         return is_first and (is_replaced or _is_wanted(other))
 
 
+def _describe_conflict(row: Container, other: Container, name: str) -> str:
+    """Return the message of a container that yields to its twin `other` on the volume or folder `name`."""
+    advice = (
+        "stop or remove one of the two, or use another volume; if one only reads, mount it there with `:ro`; the"
+        f" label {VOLUMES_LABEL}={SHARED} permits both"
+    )
+    if ONE_OFF_LABEL in row.launch.labels:
+        advice = f"run a shell or a script in that container, with `node exec {other.title} …`, or stop it first"
+    return f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: {advice}"
+
+
 def _programs(command: str) -> Iterator[str]:
     """Yield the name of the program of a command line, or those of its `sh -c` script.
 
@@ -221,7 +227,7 @@ def _programs(command: str) -> Iterator[str]:
 def _runs_unknown_program(launch: LaunchConfig) -> bool:
     """Whether a container has a command, such as a script, that may start the server of its image."""
     command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
-    if not command or "--sentinel" in command or ONE_OFF_LABEL in launch.labels:
+    if not command or "--sentinel" in command:
         return False
     return len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, _programs(command)))
 
