@@ -9,6 +9,7 @@ from node.cli.output import clean, message_of
 from node.cli.session import ApiSession
 
 Json = dict[str, Any]
+_BUILT_IN = "corral-domains/balancer"
 
 
 def wait_for_reload(session: ApiSession, balancer_id: str, *, only_routes: bool = False) -> None:
@@ -50,11 +51,12 @@ def wait_for_domains(session: ApiSession, *, is_needed: bool = True) -> None:
         why = message_of(row) if row else ""
         return PollResult(row, False, [f"waiting for the built-in balancer to start{why and ': '}{why}"])
 
-    row = follow(session, poll, "the start of the balancer", "see `node domain ls`")
+    advice = f"see `node domain ls`; if another proxy serves these domains, `node service stop {_BUILT_IN}`"
+    row = follow(session, poll, "the start of the balancer", advice)
     if row is not None and not _is_stopped(row):
         wait_for_reload(session, row["id"], only_routes=True)
     elif is_needed:
-        session.note("warning: no domain is served until `node service start corral-domains/balancer`")
+        session.note(f"warning: no domain is served until `node service start {_BUILT_IN}`")
 
 
 def _is_stopped(balancer: Json) -> bool:
@@ -68,14 +70,11 @@ def _runs_somewhere(session: ApiSession, balancer: Json) -> bool:
 
 
 def wait_for_domains_of(session: ApiSession, ids: Collection[str], *, may_have_lost_some: bool = False) -> None:
-    """Wait until the domains of the services or stacks with these ids are served, if they have or had any.
-
-    Traefik's labels need no running balancer: they may be meant for another proxy, which has the ports.
-    """
+    """Wait until the domains of the services or stacks with these ids are served, if they have or had any."""
     rows = session.list("domain") if session.settings.wait else ()
-    own = [row for row in rows if row["serviceId"] in ids or row["environmentId"] in ids]
-    if own or may_have_lost_some:
-        wait_for_domains(session, is_needed=any(row["source"] != "label" for row in own))
+    has_domains = any(row["serviceId"] in ids or row["environmentId"] in ids for row in rows)
+    if has_domains or may_have_lost_some:
+        wait_for_domains(session, is_needed=has_domains)
 
 
 def wait_for_stack_routes(session: ApiSession, stack_id: str) -> None:

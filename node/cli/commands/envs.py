@@ -9,12 +9,13 @@ from typing import Any
 import click
 
 from node.cli import contexts
+from node.cli.balancer_reloads import wait_for_domains
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.identities import fetch_identity, find_identity
 from node.cli.lazy import CliGroup
 from node.cli.names import REMOVED_STATES, NamedRow, candidates_of, pick
-from node.cli.options import connection_options, list_options, output_options, wait_options
+from node.cli.options import connection_options, follow_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.session import ApiSession, pass_session
 
@@ -124,6 +125,7 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
 @click.option("--api-domain", metavar="NAME", help="Publish Corral's API and pages under this name; '' ends that.")
 @_host_privileges
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before allowing host privileges.")
+@follow_options()
 @output_options()
 @connection_options()
 @pass_session
@@ -142,6 +144,9 @@ def update(
         session.note(PRIVILEGES_WARNING)
         session.confirm(f"Allow host privileges in {clean(found.names[0])}?", yes=yes)
     changed = session.client.put(f"/v1/projects/{found.id}", body)
+    if domain is not None:
+        session.environment = changed
+        wait_for_domains(session, is_needed=bool(domain))
     if domain:
         session.note("next: point DNS at hosts of this environment; `node domain ls` shows the certificate")
         session.note(f"then: `node ctx add NAME --url https://{clean(domain)}`; new webhooks use that name too")

@@ -147,6 +147,7 @@ def test_change_succeeds_only_once_haproxy_has_its_routes(
         "service upgrade shop/web --label a=b",
         "service rollback shop/web",
         "domain rm a.example",
+        "env update Default --api-domain b.example --host-privileges --yes",
     ],
 )
 def test_every_way_to_change_a_domain_waits_for_haproxy(
@@ -159,17 +160,19 @@ def test_every_way_to_change_a_domain_waits_for_haproxy(
     assert (result.code, "waiting for HAProxy" in result.err) == (3, True)
 
 
-def test_labels_for_another_proxy_need_no_balancer(typed: Typed) -> None:
+@pytest.mark.parametrize(
+    "words",
+    [
+        "domain add shop/web a.example",
+        "service create shop/api nginx --port 8000 --label traefik.http.routers.a.rule=Host(`a.example`)",
+        "env update Default --api-domain a.example --host-privileges --yes",
+    ],
+)
+def test_domain_is_no_success_while_no_balancer_runs(typed: Typed, words: str) -> None:
     typed(*WEB, "--port", "80:80", "--scale", "3")
-    rule = "traefik.http.routers.a.rule=Host(`a.example`)"
-    assert typed("service", "create", "shop/api", "nginx", "--port", "8000", "--label", rule).code == 0
-    assert "a.example" in typed("domain", "ls").out
-
-
-def test_domain_is_no_success_while_no_balancer_runs(typed: Typed) -> None:
-    typed(*WEB, "--port", "80:80", "--scale", "3")
-    result = typed("domain", "add", "shop/web", "a.example", "--wait-timeout", "1")
+    result = typed(*words.split(), "--wait-timeout", "1")
     assert (result.code, "waiting for the built-in balancer to start" in result.err) == (3, True)
+    assert "`node service stop corral-domains/balancer`" in result.err
     typed("service", "stop", "corral-domains/balancer")
     result = typed("domain", "add", "shop/web", "b.example")
     assert (result.code, "warning: no domain is served" in result.err) == (0, True)
