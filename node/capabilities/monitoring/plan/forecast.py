@@ -21,7 +21,7 @@ from node.plan.leader.placement.staying import AwaitedJobs, why_job_waits, why_p
 from node.state import Allocations, apply
 from node.state.host_removal import is_only_control, why_needed
 from node.state.jobs import has_ended
-from node.state.resources.volumes import MOVE_LABEL
+from node.state.resources.volumes import MOVE_LABEL, is_folder, is_within, shared_folders, sources_of
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import container_health
@@ -126,6 +126,7 @@ class _Comparison:
             primaries = (row for row in rows if not (row.sidekick or row.launch.is_system or row.desired == "removed"))
             yield from filter(None, (self._of_container(row, host) for row in primaries))
         if not self.scenario.is_drain:
+            yield from self._of_jobs_without_room()
             yield from self._of_quorums()
             yield from self._of_unused_volumes()
             yield from self._of_images()
@@ -158,6 +159,20 @@ class _Comparison:
             return Impact("stays", row.title, f"{row.title} misses its runs: {why}", is_outage=True)
         return None
 
+    def _of_jobs_without_room(self) -> Iterator[Impact]:
+        """Yield the scheduled jobs whose next run has a host now, and would have none.  Jobs with data are left out."""
+        now, later = (Scheduler(each.state, each.index) for each in (self.before, self.after))
+        own = (row for row in self.before.state.services.values() if row.environment_id == self.environment_id)
+        for job in (row for row in own if row.schedule is not None and STATE_TRAITS[row.state].runs):
+            rows = self.before.index.by_service.get(job.id, {}).values()
+            if any(_data_of(self.before, row) for row in rows if row.host_id in {host.id for host in self.hosts}):
+                continue
+            placement = later.search_for(job).place()
+            if isinstance(placement, Unschedulable) and not isinstance(now.search_for(job).place(), Unschedulable):
+                name = f"{self.before.state.stacks[job.stack_id].name}/{job.name}"
+                advice = f"add a host that fits: see `node service explain {name}`"
+                yield Impact("no-room", name, f"{name} misses its runs: {placement.why}", advice, is_outage=True)
+
     def _successor(self, row: Container) -> Container | None:
         others = (each for each in self.after.wanted(row.service_id) if each.host_id != row.host_id)
         found = next((each for each in others if each.number == row.number), None)
@@ -171,6 +186,10 @@ class _Comparison:
         what = f"{row.title} moves to {target}"
         if ports := ", ".join(str(each.public) for each in row.ports):
             what += f"; clients of its published port {ports} need that host's address"
+        shared = shared_folders(self.before.state.settings)
+        for name, writes in sources_of(row.launch).items():
+            if is_folder(name) and not writes and not is_within(name, shared):
+                what += f"; it needs the files of {name} there"
         if not self.scenario.is_drain and _data_of(self.before, row):
             what += f"; it starts without its data, as its label {MOVE_LABEL} allows"
         return Impact("moves", row.title, what, to_host=target)
@@ -199,7 +218,7 @@ class _Comparison:
             why = next(filter(None, (why_pinned(state, part) for part in unit)), None) or why_job_waits(row)
         if why or not self.has_quorum:
             return Impact("stays", row.title, f"{row.title} {fate}: {why or 'nothing moves without a leader'}")
-        advice = f"see `node explain {state.stacks[service.stack_id].name}/{service.name}`"
+        advice = f"see `node service explain {state.stacks[service.stack_id].name}/{service.name}`"
         placement = Scheduler(state, self.after.index).search_for(service).place()
         if isinstance(placement, Unschedulable):
             return Impact("no-room", row.title, f"{row.title} {fate}: {placement.why}", f"add a host, or {advice}")

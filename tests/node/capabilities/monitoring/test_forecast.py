@@ -10,7 +10,7 @@ from node.capabilities.monitoring.plan.forecast import ForecastInputs, Impact, S
 from node.commands import DeactivateService, MarkHostDown, RemoveService, StartRun, UpdateRun, UpdateService
 from node.model import DEFAULT_ENVIRONMENT_ID, Domain, HealthCheck, Schedule, State, TaskVolume, VolumeTask
 from node.state.jobs import START_ONCE
-from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL
 from tests.fakes.states import done, launch, node_id, with_service
 from tests.node.plan.leader.services.test_lifecycle import NOW, live, report, settled, shop
 
@@ -102,6 +102,18 @@ def test_scheduled_job_is_missed_only_if_it_is_tied_to_the_host(
         assert kinds(effects(state, 1)) == expected
         state = settled(done(state, UpdateRun(id=1, number=number, ends=True), at=NOW))
     assert ([row.host_id for row in live(state)], kinds(effects(state, 1))) == ([1, 1], expected)
+
+
+def test_scheduled_job_that_fits_on_no_other_host_is_an_outage_also_before_its_first_run() -> None:
+    schedule = Schedule(cron="0 0 1 1 *", timeout_ms=60_000)
+    state = settled(shop(scale=0, schedule=schedule, launch=launch(labels={HOST_LABEL: "corral.host=h2"})))
+    for each in (state, settled(done(state, StartRun(id=1), at=NOW))):
+        assert (kinds(effects(each, 2)), effects(each, 1)) == ([("no-room", True)], [])
+
+
+def test_move_names_the_folders_that_the_new_host_needs() -> None:
+    (found,) = effects(settled(shop(scale=1, launch=launch(data_volumes=("/srv/site:/site:ro",)))), 1)
+    assert "needs the files of /srv/site" in found.what
 
 
 def test_unhealthy_replica_is_no_substitute() -> None:
