@@ -21,6 +21,9 @@ from node.model import GitCommit
 MAX_CHECKOUT_BYTES = 1 << 30
 MAX_DEPTH = 64
 """Most levels of folders in a commit. Python could not delete a checkout with a thousand."""
+MAX_LFS_POINTER_BYTES = 1024
+_LFS_POINTER = re.compile(rb"version https://git-lfs\.github\.com/spec/v1\n")
+"""The first line of a pointer file, by the specification of Git LFS."""
 MAX_TEXT = 1000
 """Length at which an author, a subject or an error is cut before it is sent to the daemon."""
 
@@ -44,17 +47,30 @@ def _printable(text: str) -> str:
 def extract(git: Git, commit_id: str, folder: Path, limits: FetchLimits) -> None:
     """Write the files of a commit to `folder`, which must not exist, and close its parent to other users.
 
-    Raises GitError if the files exceed the limits.
+    Raises GitError if the files exceed the limits, or if some would be missing.
     """
     listed = git.run("ls-tree", "-r", "-t", "-l", "-z", commit_id, most_bytes=limits.files * LISTED_BYTES)
     sizes = re.findall(rb"(?:^|\0)\d+ blob \w+ +(\d+)\t", listed)
     if listed.count(b"\0") > limits.files or sum(map(int, sizes)) > MAX_CHECKOUT_BYTES:
         raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
+    if max(map(int, sizes), default=0) > limits.download_bytes:
+        raise GitError(f"the commit has a file of more than {limits.download_bytes >> 20} MiB")
+    if submodule := re.search(rb"(?:^|\0)160000 commit [^\t]*\t([^\0]*)", listed):
+        raise GitError(f"{os.fsdecode(submodule[1])!a} is a submodule, which is not supported: commit its files")
     if any(entry.count(b"/") > MAX_DEPTH for entry in listed.split(b"\0")):
         raise GitError(f"the commit has more than {MAX_DEPTH} levels of folders")
     git.make_folder(folder)
     git.run(f"--work-tree={folder}", "read-tree", "--reset", "-u", commit_id)
     _take_back(folder)
+    if pointer := _find_lfs_pointer(folder):
+        raise GitError(f"{pointer!a} is in Git LFS, which is not supported: commit the file itself")
+
+
+def _find_lfs_pointer(checkout: Path) -> str | None:
+    """Return the relative path of a file that only stands for content in Git LFS; None if there is none."""
+    paths = (Path(folder, name) for folder, _, names in os.walk(checkout) for name in names)
+    small = (path for path in paths if not path.is_symlink() and path.stat().st_size < MAX_LFS_POINTER_BYTES)
+    return next((str(path.relative_to(checkout)) for path in small if _LFS_POINTER.match(path.read_bytes())), None)
 
 
 def _take_back(checkout: Path) -> None:

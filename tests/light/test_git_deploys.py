@@ -94,6 +94,17 @@ def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tm
         assert built("git", "set", "--host-privileges") == ["a", "b", "c"]
 
 
+def test_commit_whose_files_are_elsewhere_is_refused(light: LightCluster, tmp_path: Path) -> None:
+    [node], repository = light.make(1), GitRepository(tmp_path / "git")
+    pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 9\n"
+    first = repository.commit({"compose.yaml": "services: {web: {image: nginx}}", "site/logo.png": pointer})
+    with repository.daemon() as url:
+        says(run(node, "stack", "create", "shop", "--git", url), 1, "'site/logo.png' is in Git LFS")
+        repository.git("update-index", "--add", "--cacheinfo", f"160000,{first},theme")
+        repository.git("commit", "-m", "submodule")
+        says(run(node, "stack", "redeploy", "shop"), 1, "'theme' is a submodule")
+
+
 @pytest.fixture
 def certificate() -> Iterator[tuple[str, ssl.SSLContext]]:
     """The file with a certificate for 127.0.0.1, which git's user can read, and the context that shows it."""
