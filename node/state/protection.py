@@ -303,6 +303,10 @@ class Protection(msgspec.Struct, frozen=True):
             return f"this key has more rights than your role restricted: {ASK}"
         return self.why_protected(state, row, "your role restricted", ASK)
 
+    def has_volume(self, environment_id: int, name: str) -> bool:
+        """Return whether the named volume can influence anything protected."""
+        return ("volume", environment_id, base_volume_name(name)) in self.reasons
+
     def why_protected(self, state: State, row: object, who: str, advice: str) -> str | None:
         """Return why `who` may only read `row`, ending with `advice`; None if `row` influences nothing protected."""
         found = self._find_influence(state, row)

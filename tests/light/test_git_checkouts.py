@@ -97,3 +97,24 @@ def test_question_fails_the_deployment(job: DeployJob, cluster: LightCluster, tm
     assert "Remove it?" in failure
     assert "node compose -p shop up -d --build" in log
     do(cluster.nodes[0], "stack", "rm", "shop", "--yes")
+
+
+def test_variables_of_the_stack_are_ignored_and_time_zones_are_known(
+    job: DeployJob, cluster: LightCluster, tmp_path: Path
+) -> None:
+    node = cluster.nodes[0]
+    node.ask("POST", "/v1/projects/1a5/environments", {"name": "jobs", "environment": {"IMAGE": "planted"}})
+    schedule: dict[str, Any] = {"x-corral": {"schedule": "0 0 1 1 *", "timezone": "Europe/Berlin"}}
+    assert not deploy(tmp_path, job, web(image="${IMAGE:-nginx}", **schedule), stack="jobs")[0]
+    assert "docker:nginx" in do(node, "service", "inspect", "jobs/web", "--json")
+    do(node, "stack", "rm", "jobs", "--yes")
+
+
+@pytest.mark.parametrize(
+    ("files", "said"),
+    [({**web(), ".env": "COMPOSE_FILE=-"}, "standard input"), ({**web(env_file="a"), "a": Path("a")}, "levels of")],
+)
+def test_input_that_never_ends_is_refused(
+    files: Mapping[str, str | Path], said: str, job: DeployJob, tmp_path: Path
+) -> None:
+    assert said in deploy(tmp_path, job, files)[1]

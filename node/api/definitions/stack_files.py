@@ -37,14 +37,16 @@ from node.compose.project import (
     to_compose_service,
 )
 from node.http.server.errors import ApiError
-from node.model import Container, Service, Stack, StackFiles, State
+from node.model import Container, Service, ServiceConfig, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
+from node.state.protection import ProtectionCache
 from node.state.resources.volumes import anonymous_paths, data_on_host
 from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
+from node.state.units import launches_of
 
 if TYPE_CHECKING:
     from node.compose.plan import PlanEntry, PlanError
@@ -228,7 +230,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input, *, is_release: b
     secrets = StackSecrets(call, row.environment_id, row.name, row.id)
     files = msgspec.structs.replace(files, variables=await secrets.extract_passwords(files, row.variables))
     project, plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, True, is_release=is_release))
-    await off_loop(lambda: _check_reused_inputs(row, data, rows, plan))
+    await off_loop(lambda: _check_reused_inputs(call.state, row, data, rows, plan))
     return UpgradeStack(
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
@@ -241,8 +243,10 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input, *, is_release: b
     )
 
 
-def _check_reused_inputs(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["PlanEntry"]) -> None:
-    """Refuse an upgrade that first grants host privileges if it reuses stored files or variables.
+def _check_reused_inputs(
+    state: State, row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["PlanEntry"]
+) -> None:
+    """Refuse an upgrade that first grants host privileges or a protected volume if it reuses stored files or variables.
 
     Restricted members may have written these.  The same goes for each change of a load balancer, whose stack such
     members can write at any time.
@@ -251,6 +255,7 @@ def _check_reused_inputs(row: Stack, data: Input, rows: Sequence[Service], plan:
     guarded = [f"{name} gets privileges on its host" for name in privileged]
     changed = (each.wanted.config for each in plan if each.wanted and each.steps)
     guarded += [f"{each.name} is a load balancer that changes" for each in changed if each.balancer is not None]
+    guarded += _new_protected_volumes(state, row, rows, [each.wanted.config for each in plan if each.wanted])
     texts = {"dockerCompose": row.docker_compose, "rancherCompose": row.rancher_compose}
     reused = [(field, field) for field, text in texts.items() if text and field not in data]
     reused += [("environment", name) for name in sorted(row.variables.keys() - (data.get("environment") or {}).keys())]
@@ -259,6 +264,22 @@ def _check_reused_inputs(row: Stack, data: Input, rows: Sequence[Service], plan:
         detail = f"service {guarded[0]}, and other members can have set {names}"
         detail += ": send these too, with the values that you want"
         raise ApiError("MissingRequired", detail, field=reused[0][0], extra={"reason": "UntrustedVariables"})
+
+
+def _new_protected_volumes(
+    state: State, row: Stack, rows: Sequence[Service], wanted: Sequence[ServiceConfig]
+) -> Iterator[str]:
+    """Yield a description of each volume of a privileged service that the stack would mount for the first time."""
+
+    def volumes(service: Service | ServiceConfig) -> set[str]:
+        return {name for launch in launches_of(service.launch, service.sidekicks) for name in launch.named_volumes}
+
+    known = {name for each in rows for name in volumes(each)}
+    if added := [(each.name, name) for each in wanted for name in sorted(volumes(each) - known)]:
+        protection = ProtectionCache().protection_in(state)
+        for service, name in added:
+            if protection.has_volume(row.environment_id, name):
+                yield f"{service} gets the protected volume {name}"
 
 
 def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:

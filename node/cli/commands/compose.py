@@ -112,7 +112,7 @@ _detach = click.option(
 @click.option(
     "--env-file", "-e", "env_files", multiple=True, metavar="FILE", help="File with variables; default: .env."
 )
-@click.option("--trust-stack-variables", is_flag=True, help="Use variables from the cluster despite host privileges.")
+@click.option("--trust-stack-variables", is_flag=True, help="Deploy with the variables that the stack has stored.")
 @click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Enable the services of this profile.")
 @click.option("--verbose", "--debug", is_flag=True, help="Print debug output.")
 @click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")

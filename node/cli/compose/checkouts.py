@@ -10,9 +10,11 @@ import json
 import os
 import re
 import sys
+import zoneinfo
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from importlib import resources
 from pathlib import Path
 from typing import Any
 
@@ -42,7 +44,7 @@ def confined_to(folders: Sequence[Path]) -> Iterator[None]:
             raise PermissionError(errno.EACCES, "a deployment from git starts no programs")
         if is_active and event in _READS and not isinstance(arguments[0], int) and not _is_importing():
             # Without `strict`, a chain of links that is too long to resolve would count as resolved.
-            path = Path(os.fsdecode(arguments[0] or ".")).resolve(strict=True)
+            path = Path(os.path.realpath(os.fsdecode(arguments[0] or "."), strict=True))
             if not any(map(path.is_relative_to, folders)):
                 raise PermissionError(errno.EACCES, "it leads outside the repository", arguments[0])
 
@@ -51,6 +53,11 @@ def confined_to(folders: Sequence[Path]) -> Iterator[None]:
         yield
     finally:
         is_active = False  # A hook cannot be removed.
+
+
+def _time_zone_folders() -> list[Path]:
+    """Return the folders in which `zoneinfo` looks for the time zone of a schedule."""
+    return [Path(each).resolve() for each in (*zoneinfo.TZPATH, str(resources.files("tzdata")))]
 
 
 def _is_importing() -> bool:
@@ -77,7 +84,7 @@ def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
     connection.append("--source-address=127.0.0.1")
     digests = dict(job.input_digests)
     try:
-        with _as_cli_errors(job), confined_to((checkout, generated)):
+        with _as_cli_errors(job), confined_to((checkout, generated, *_time_zone_folders())):
             options = replace(prepare_project(checkout, generated, job), input_digests=digests)
             up.main(["--detach", "--build", *connection], obj=options, standalone_mode=False)
     except CliError as error:
@@ -109,9 +116,12 @@ def prepare_project(checkout: Path, generated: Path, job: DeployJob) -> FileOpti
     # The variables stay out of the process's environment, where some would make libraries load code.
     variables = {**job.variables, "PWD": "."} | ({"DOMAIN": parse_domain(job.domain).name} if job.domain else {})
     options = FileOptions((), None, (), job.stack, (), verbose=False, trust_stack_variables=False, variables=variables)
+    options = replace(options, reads_stack_variables=False)  # Restricted members can set those.
     report = Report(ApiSession(Settings(), {}), verbose=False)
     if any(each in names for each in DEFAULT_FILES):
         files, env_files = choose_files(options, report)
+        if "-" in files:
+            raise CliError("COMPOSE_FILE names standard input, which a deployment from git does not have")
     elif "Dockerfile" in names:
         ports = [each.decode() for each in _EXPOSE.findall(read_file("Dockerfile"))[-1:]]
         web = {"build": str(folder), "expose": ports, "restart": "always"}

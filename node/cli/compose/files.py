@@ -12,7 +12,7 @@ from node.cli.compose.report import Report
 from node.cli.errors import CliError
 from node.cli.output import clean
 from node.compose.document import MAX_FILE_BYTES, ComposeError, decode
-from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project, privileged_services
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
 
@@ -35,6 +35,8 @@ class FileOptions:
     """Whether --trust-stack-variables was given, which turns `check_stack_variables` off."""
     variables: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
     """The interpolation variables of the highest precedence."""
+    reads_stack_variables: bool = True
+    """Whether variables that are stored with the stack fill in for those that are not set here."""
     input_digests: dict[str, str] | None = None
     """What earlier images were built from, which `up` reads and updates; None unless it deploys from git."""
 
@@ -92,19 +94,13 @@ def load_project(
 
 
 def check_stack_variables(options: FileOptions, project: Project) -> None:
-    """Raise CliError if a security-sensitive project interpolates variables that are stored in the cluster.
+    """Raise CliError if a project interpolates variables that are stored in the cluster, unless they are trusted.
 
-    A project is sensitive if it has a service with privileges on its host, a load balancer or an image build. A user
-    with the restricted role may have set the variables while the stack had no privileges. --trust-stack-variables turns
-    the check off.
+    A restricted member may have set them, and with this user's rights they could name a privileged container's volume.
     """
-    configs = [each.config for each in project.services.values()]
-    guarded = [f"{name} has privileges on its host" for name in privileged_services(configs)]
-    guarded += [f"{each.name} is a load balancer" for each in configs if each.balancer is not None]
-    guarded += [f"{each.name} is built on a host" for each in project.builds.values()]
-    if project.from_stack and guarded and not options.trust_stack_variables:
+    if project.from_stack and not options.trust_stack_variables:
         raise CliError(
-            f"service {guarded[0]}, and the files take variables from the cluster",
+            "the files take variables from the cluster",
             f"other members can have set {clean(', '.join(project.from_stack))} in stack {project.name}",
             f"set them in the shell or in .env; or check them with `node stack inspect {project.name}`, "
             "and write `node compose --trust-stack-variables`",

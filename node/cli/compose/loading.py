@@ -19,7 +19,8 @@ def load_with_stack(
 
     def variables(name: str) -> Mapping[str, str]:
         stacks.append(RemoteStack(session, report, check_name(name, "stack")))
-        return (stacks[0].row or {}).get("environment") or {}
+        stored = (stacks[0].row or {}).get("environment") or {}
+        return stored if options.reads_stack_variables else {}
 
     project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
     report.is_plain = not project.is_legacy

@@ -578,15 +578,15 @@ def plant(typed: Typed, **variables: str) -> None:
 def test_variables_from_the_cluster_are_named_without_their_values(compose: Compose, typed: Typed) -> None:
     plant(typed, WORD="planted", OWN="planted", UNUSED="planted")
     write("a: {image: a, environment: [WORD, OWN]}\n# file: .env\nOWN=mine")
-    said = lines(compose("up -d"))
+    said = lines(compose("--trust-stack-variables up -d"))
     assert "INFO Variables from stack shop in the cluster: WORD" in said
     assert "planted" not in "".join(said)
 
 
 @pytest.mark.parametrize(
-    "text", ["a: {image: '${X:-a}', privileged: true}", "a: {image: a, network_mode: '${X:-bridge}'}"]
+    "text", ["a: {image: a, volumes: ['${X:-a}:/data']}", "a: {image: a, network_mode: '${X:-bridge}'}"]
 )
-def test_stack_with_privileges_takes_variables_from_the_cluster_only_if_told_to(
+def test_stack_takes_variables_from_the_cluster_only_if_told_to(
     compose: Compose, typed: Typed, served: Served, text: str
 ) -> None:
     plant(typed, X="host")

@@ -240,6 +240,16 @@ async def test_first_privileges_of_a_stack_rest_on_nothing_that_it_keeps(by_hand
     assert (await client.post(f"{url}&dryRun=true", {"dockerCompose": text})).status < 300
 
 
+async def test_kept_variable_cannot_lead_a_stack_to_a_protected_volume() -> None:
+    _, client, stack = await shop(environment={"TAG": "1", "CACHE": "scripts"})
+    vault = await client.make(STACKS, {"name": "vault"})
+    await make_service(client, vault, "agent", launchConfig={"privileged": True, "dataVolumes": ["scripts:/bin"]})
+    url, text = f"{STACKS}/{stack['id']}?action=upgrade", SHOP + "job: {image: job, volumes: ['${CACHE}:/data']}"
+    answer = await client.post(url, {"dockerCompose": text})
+    assert (answer.status, "job gets the protected volume scripts" in answer.body["detail"]) == (422, True)
+    assert (await client.post(url, {"dockerCompose": text, "environment": {"CACHE": "own"}})).status == 202
+
+
 async def test_balancer_with_an_earlier_default_image_is_not_replaced_by_the_same_files() -> None:
     replica = SettlingReplica()
     replica.round_ms = 1000
