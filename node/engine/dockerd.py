@@ -33,7 +33,7 @@ from node.engine.image_store import DockerImages
 from node.engine.images import fetch_registry_digest, pull_image, verify_origin
 from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, parse_created_container
 from node.engine.log_limits import LogLimits
-from node.engine.networks import ensure_network, find_address_holder, remove_network
+from node.engine.networks import ensure_network, explain_leaked_port, find_address_holder, remove_network
 from node.engine.processes import find_containers
 from node.engine.project_mounts import Inspected, PayloadMissingError, ProjectMounts
 from node.engine.pulled import PulledImages
@@ -320,10 +320,14 @@ class DockerEngine:
         try:
             await self._call(lambda client: client.start(external_id))
         except EngineError as error:
-            if error.code != "address-taken":
+            message = str(error)
+            if error.code == "address-taken":
+                cause = await self._call(lambda client: find_address_holder(client, external_id))
+            elif error.code == "port-taken":
+                cause = await self._call(lambda client: explain_leaked_port(client, message))
+            else:
                 raise
-            holder = await self._call(lambda client: find_address_holder(client, external_id))
-            raise EngineError(error.code, holder or str(error)) from error
+            raise EngineError(error.code, cause or message) from error
         self._invalidate(external_id)
 
     async def stop(self, external_id: str, timeout: float) -> None:

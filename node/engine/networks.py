@@ -1,6 +1,7 @@
 """Creates, replaces and removes the overlay's bridge network.  All functions block, and raise the client's errors."""
 
 import logging
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,6 +17,8 @@ from node.ports import (
 
 MTU_OPTION = "com.docker.network.driver.mtu"
 GATEWAY_MODE_OPTION = "com.docker.network.bridge.gateway_mode_ipv4"
+_ALLOCATED_PORT = re.compile(r":(\d{1,5}) failed: port is already allocated")
+"""Matches Docker's error for a host port that Docker itself has reserved, as opposed to another program."""
 
 log = logging.getLogger("corral.engine")
 
@@ -108,6 +111,24 @@ def find_address_holder(client: docker.APIClient, external_id: str) -> str | Non
             if str(holder["IPv4Address"]).partition("/")[0] == address:
                 return address_taken_message(address, str(holder["Name"]))
     return None
+
+
+def explain_leaked_port(client: docker.APIClient, message: str) -> str | None:
+    """Return advice if the error `message` is about a port that Docker has reserved for no container, otherwise None.
+
+    After a power loss during a container's start, Docker restores the port mapping, and then deletes the stale endpoint
+    without releasing the port (moby/libnetwork#1790). No call of its API releases the port, but its next restart does.
+    """
+    match = _ALLOCATED_PORT.search(message)
+    if match is None:
+        return None
+    port = int(match[1])
+    if any(each.get("PublicPort") == port for row in client.containers() for each in row["Ports"] or ()):
+        return None
+    return (
+        f"Docker says that port {port} is already allocated, but no running container publishes it, as can happen after"
+        " a power loss: if this lasts, run `systemctl restart docker` on that host, which also restarts its containers"
+    )
 
 
 def _mtu_of(network: Mapping[str, Any]) -> str:

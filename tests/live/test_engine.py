@@ -569,6 +569,26 @@ async def test_container_that_has_ended_reports_what_another_writes_to_its_volum
     await engine.remove_volume(written["/data"])
 
 
+async def test_port_that_docker_leaks_in_a_power_loss_is_explained_and_the_advice_frees_it() -> None:
+    with one_host("leak") as lab:
+        leaking = docker(lab, "create", "--publish", "443:443", "busybox", "sleep", "1000").strip()
+        # Docker stores the port mapping before it calls containerd, and the rest of the container's network afterwards.
+        lab.exec("h1", ["sh", "-c", "kill -STOP $(cat /run/docker/containerd/containerd.pid)"])
+        lab.detach("h1", ["docker", "start", leaking])
+        lab.exec("h1", ["sh", "-c", "until ss -ltn | grep -q :443; do sleep 0.1; done; sleep 1"], timeout=20)
+        lab.kill("h1")
+        lab.start("h1")
+        if lab.exec("h1", ["docker", "start", leaking], check=False).returncode == 0:
+            pytest.skip("this release of Docker does not leak the port")
+        async with client_of(lab) as engine:
+            with pytest.raises(EngineError) as refused:
+                await engine.start(leaking)
+        assert re.search("port 443 .* no running container .* `systemctl restart docker`", str(refused.value))
+        lab.stop_engine("h1")
+        lab.start("h1")
+        docker(lab, "start", leaking)
+
+
 # This one comes last: it leaves broken connections to the garbage collector, see `one_host`.
 async def test_engine_that_is_stopped_is_unavailable_and_found_again(engine: DockerEngine, lab: Lab) -> None:
     assert await engine.list_containers() == ()

@@ -170,6 +170,7 @@ class EngineContract:
             with pytest.raises(EngineError) as refused:
                 await engine.start(second)
             assert refused.value.code == "port-taken"
+            assert "restart" not in str(refused.value)
         finally:
             await engine.remove(first)
             await engine.remove(second)
