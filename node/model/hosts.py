@@ -113,6 +113,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "inactive", "removed"] = "active"
     up: bool = True
     """Whether the leader considers the host alive, from gossip; False is the agentState `reconnecting` in the API."""
+    returned_at: Annotated[int | None, Since(5)] = None
+    """When the host last came up after it had been down, in epoch milliseconds."""
     address: str = ""
     """The address at which other hosts reach it."""
     peer_port: int = 8090

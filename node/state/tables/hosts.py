@@ -169,7 +169,11 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
     )
     if old is not None and txn.feature_level >= 5:
         row = msgspec.structs.replace(
-            row, volume_moves=old.volume_moves, holds=old.holds, outdated_volumes=old.outdated_volumes
+            row,
+            returned_at=old.returned_at if old.up else txn.at,
+            volume_moves=old.volume_moves,
+            holds=old.holds,
+            outdated_volumes=old.outdated_volumes,
         )
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
@@ -408,5 +412,7 @@ def mark_host_down(txn: Txn, command: MarkHostDown) -> Done:
 @handles(MarkHostUp)
 def mark_host_up(txn: Txn, command: MarkHostUp) -> Done:
     row = live_host(txn, command.id)
-    txn.put(msgspec.structs.replace(row, up=True, may_run_leftovers=txn.feature_level >= 5))
+    if txn.feature_level >= 5:
+        row = msgspec.structs.replace(row, may_run_leftovers=True, returned_at=txn.at)
+    txn.put(msgspec.structs.replace(row, up=True))
     return Done("host", row.id)

@@ -62,7 +62,7 @@ def _has_just_returned(plan: PlanBuilder, row: Container) -> bool:
 
     The checks that failed during a partition say nothing about the container, and take some time to pass again.
     """
-    returned = plan.state.hosts[row.host_id or 0].since or 0
+    returned = plan.state.hosts[row.host_id or 0].returned_at or 0
     check = row.health_check
     timeout_ms = REINITIALIZING_TIMEOUT if check is None else check.reinitializing_timeout_seconds * 1000
     return (row.since or row.created) < returned and 0 <= plan.now - returned < timeout_ms

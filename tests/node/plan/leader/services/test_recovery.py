@@ -16,6 +16,7 @@ from node.commands import (
     RestartContainer,
     RollBackUpgrade,
     SetContainerDesired,
+    SetHostState,
     UpgradeService,
     UpgradeToService,
 )
@@ -286,3 +287,11 @@ def test_container_that_failed_its_checks_while_its_host_was_away_gets_time_to_p
         False,
         True,
     )
+
+
+def test_unhealthy_container_is_replaced_at_once_on_a_host_that_was_only_inactive() -> None:
+    state = healthy_shop(1)
+    host_id, activated = state.containers[1].host_id or 0, NOW + 100_000
+    state = judged(done(state, SetHostState(id=host_id, state="inactive"), at=NOW), healthy=False)
+    state = done(state, SetHostState(id=host_id, state="active"), at=activated)
+    assert any(isinstance(each, SetContainerDesired) for each in plan(state, ALL_UP, activated, Random(1)))
