@@ -153,6 +153,8 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     Each entry is a volume name or folder path, with the id of the service that last used it (0 for none).
     """
+    volume_slots: Annotated[dict[str, int], Since(5)] = {}
+    """A name in `volumes` → the number of the replica that owns the data, if its service has data per host."""
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()

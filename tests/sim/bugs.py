@@ -303,6 +303,13 @@ BUGS: tuple[Bug, ...] = (
         SERVICES,
     ),
     Bug(
+        "a replica takes another's number with its data",
+        "node.plan.leader.services.steps",
+        "plan.scheduler.slot_on(service, placement.host_id, number)",
+        "number",
+        SERVICES,
+    ),
+    Bug(
         "a volume with data is removed with its container",
         "node.engine.memory",
         "                if not self.volumes[name]:",

@@ -122,6 +122,7 @@ class ServicesStory:
         acts += [self._upgrade_again, self._upgrade_again, self._crash_late, self._migrate]
         acts += [self._finish_stack, self._drain, self._lose_host, self._refuse]
         acts += [self._drain_in_time] * 3 if self.kind in STAYING else []
+        acts += [self._remove_all] * 3 if self.kind in WRITING else []
         acts += [self._replace] if self.kind != "global" else []
         acts += [self._sicken] * 2 if self.service.launch.health_check else []
         # Containers that move by themselves would break the promises of later acts.
@@ -349,6 +350,16 @@ class ServicesStory:
         await self._rest()
         for row in self._unharmed(self._units()):
             self._require(row.seen.starts == starts.get(row.id, 0) + 1, f"{row.name} has not restarted once")
+
+    async def _remove_all(self) -> None:
+        """A person removes all containers, and a host returns late: each number must come back to its data."""
+        self._begin(0, self.scale)
+        late, rows = self._busy_machine(), self._units()
+        self._ask(c.SetHostState(id=late.id, state="inactive"))
+        for row in rows:
+            self._by_hand(row, "removed")
+        await self._wait(self.rng.randint(1, 20))
+        self._ask(c.SetHostState(id=late.id, state="active"))
 
     async def _replace(self) -> None:
         """By another service and back: together they never have fewer than the scale."""
@@ -804,7 +815,7 @@ class ServicesStory:
             row = self._known[one.uuid]
             if row.service_id == 1 and not row.sidekick and one.status == "running":
                 has = machine.id, machine.engine.mounts_of(one.external_id).get("/data")
-                self._require(has in self._data.values(), f"{row.name} runs without its data")
+                self._require(has == self._data.get(row.number), f"{row.name} runs without its data")
 
     def _check_images_on_data(self) -> None:
         """No image returns unasked to a volume on which another has started since, whatever their services are."""

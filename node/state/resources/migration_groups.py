@@ -20,6 +20,7 @@ from node.state.resources.volumes import (
     local_volumes,
     shared_folders,
     sources_of,
+    without_volumes,
 )
 from node.state.rules.affinity import is_global, pinned_host
 from node.state.units import launches_of
@@ -165,13 +166,15 @@ def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tu
     names = set(group.volumes)
     named = {name: service_id for name, service_id in source.volumes if name in names}
     slots = tuple(each for each in source.anonymous_volumes if each.name in names)
-    target = replace(target, anonymous_volumes=(*target.anonymous_volumes, *slots))
+    numbers = {name: number for name, number in source.volume_slots.items() if name in names}
+    target = replace(
+        target, anonymous_volumes=(*target.anonymous_volumes, *slots), volume_slots=target.volume_slots | numbers
+    )
     for row in group.rows:
         named |= dict.fromkeys(local_volumes(row.launch), row.service_id or 0)
         target = record_left_volumes(target, replace(row, removed=at), row.number or 0, (), lambda service_id: True)
     return replace(
-        source,
-        volumes=tuple(each for each in source.volumes if each[0] not in names),
+        without_volumes(source, names),
         anonymous_volumes=tuple(each for each in source.anonymous_volumes if each.name not in names),
         outdated_volumes=tuple(sorted(names.union(source.outdated_volumes))),
     ), replace(

@@ -245,7 +245,7 @@ def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: 
     The record outlasts the container. `exists` tells whether a service id still exists; see `trim_volumes`.
     """
     volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
-    return msgspec.structs.replace(host, volumes=trim_volumes(volumes, [each for _, each in volumes], exists))
+    return _with_only(host, trim_volumes(volumes, [each for _, each in volumes], exists))
 
 
 def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
@@ -267,7 +267,13 @@ def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Calla
 def without_volumes(host: Host, names: Collection[str]) -> Host:
     """Return a host that has forgotten these volumes."""
     gone = set(names)
-    return msgspec.structs.replace(host, volumes=tuple(each for each in host.volumes if each[0] not in gone))
+    return _with_only(host, tuple(each for each in host.volumes if each[0] not in gone))
+
+
+def _with_only(host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
+    """Return `host` with this list of left-behind volumes, and without the slot numbers of all others."""
+    slots = {name: host.volume_slots[name] for name, _ in volumes if name in host.volume_slots}
+    return msgspec.structs.replace(host, volumes=volumes, volume_slots=slots)
 
 
 def allows_overlap(new: Iterable[LaunchConfig]) -> bool:

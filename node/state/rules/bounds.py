@@ -53,7 +53,9 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),
     EnvironmentKey: frozenset({"copies"}),
     GitSource: frozenset({"deployments"}),
-    Host: frozenset({"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volumes"}),
+    Host: frozenset(
+        {"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volume_slots", "volumes"}
+    ),
     PullTask: frozenset({"hosts"}),
     Service: frozenset({"builds", "launch_history", "retained", "runs", "skip_dependencies", "upgrade"}),
     Stack: frozenset({"previous", "redeploy", "releases", "warnings"}),

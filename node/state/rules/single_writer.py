@@ -8,8 +8,8 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from node.model import LaunchConfig, RefusedError, Service, ServiceConfig
-from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL
+from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, State
+from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, path_of
 from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
 from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
 from node.state.units import launches_of
@@ -42,6 +42,21 @@ def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
     own = {f"{name}={value}".lower() for each in launches for name, value in each.labels.items()}
     own |= {f"{STACK_LABEL}={path.partition('/')[0]}", *(f"{label}={path}" for label in SERVICE_LABELS)}
     return any(not own.isdisjoint(split_rule(rule, path)) for rule in rules)
+
+
+def with_slot_of(state: State, host: Host, row: Container) -> Host:
+    """Return `host` with the container `row` recorded as the replica that owns its volumes and folders there.
+
+    Only a writer whose service has data per host counts, so a backup job with the same volume changes nothing.
+    """
+    service = state.services.get(row.service_id or 0)
+    if service is None or row.number is None:
+        return host
+    if not has_data_per_host(launches_of(service.launch, service.sidekicks), path_of(state, service.id)):
+        return host
+    writes = sources_of(row.launch)
+    slots = {name: row.number for name in local_data(row.launch) if writes.get(name)}
+    return replace(host, volume_slots=host.volume_slots | slots)
 
 
 def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, stack: str) -> str | None:

@@ -65,6 +65,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
+from node.state.rules.single_writer import with_slot_of
 from node.state.service_states import STATE_TRAITS
 from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
@@ -602,7 +603,8 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
         return found is not None and found.removed is None
 
     if names := local_data(row.launch):
-        txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names, exists))
+        host = with_volumes_of(txn.table(Host)[row.host_id], row, names, exists)
+        txn.put(with_slot_of(txn.view(), host, row) if txn.feature_level >= 5 else host)
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)

@@ -171,6 +171,7 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         row = msgspec.structs.replace(
             row,
             returned_at=old.returned_at if old.up else txn.at,
+            volume_slots=old.volume_slots,
             volume_moves=old.volume_moves,
             holds=old.holds,
             outdated_volumes=old.outdated_volumes,

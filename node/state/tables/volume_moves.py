@@ -23,6 +23,7 @@ from node.state.resources.migration_groups import (
     replaced_units,
 )
 from node.state.resources.volume_claims import check_unclaimed
+from node.state.rules.single_writer import with_slot_of
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
 
@@ -158,6 +159,7 @@ def _hand_over(txn: Txn, source: Host, target: Host, group: MigrationGroup) -> H
     replaced = {row.id for unit in replaced_units(group) for row in unit}
     for row in group.rows:
         txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
+        source = with_slot_of(txn.view(), source, row)
     source, target = after_move(source, target, group, txn.at)
     txn.put(target)
     return source

@@ -101,6 +101,25 @@ class Scheduler:
         numbers = chain(with_data, (number for number in count(1) if number not in with_data))
         return (number for number in numbers if number not in held)
 
+    def slot_on(self, service: Service, host_id: int, proposed: int) -> int | None:
+        """Return the number for a new unit that was placed on a host for the free slot `proposed`.
+
+        A replica with data per host takes the number that its data has there, as in a StatefulSet of Kubernetes. If
+        that host has no such data, it takes a number that belongs to the data of no other host. The result is None
+        while its predecessor on that host is being removed, and so still has the number.
+        """
+        volumes = self.volumes(service.environment_id)
+        if not volumes.is_per_host(service) or proposed in volumes.slots_with_data(service):
+            return proposed
+        rows = self._allocations.by_service.get(service.id, {}).values()
+        if any(row.host_id == host_id and row.desired == "removed" for row in rows):
+            return None
+        owners = volumes.slots_by_host(service)
+        if host_id in owners and owners[host_id] not in self._allocations.numbers(service.id):
+            return owners[host_id]
+        taken = set(owners.values())
+        return next(number for number in self.free_slots(service) if number not in taken)
+
     def _named_ports(self, environment_id: int) -> HostPorts:
         """Return the public ports that services of the environment name."""
         if environment_id not in self._service_ports:

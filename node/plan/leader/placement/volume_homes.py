@@ -119,6 +119,16 @@ class VolumeHomes:
                         found.setdefault(left.number, HasSlotData(left.path, frozenset({host_id})))
         return self._slots[service.id]
 
+    def is_per_host(self, service: Service) -> bool:
+        """Return whether each replica of a service has its own named volumes or folders on its host."""
+        launches = _launches(service)
+        return bool(self._names(launches)) and self._spreads(launches, service.id)
+
+    def slots_by_host(self, service: Service) -> Mapping[int, int]:
+        """Map the id of each host on which a replica has left the service's per-host data to that replica's number."""
+        names = self._names(_launches(service))
+        return {host.id: host.volume_slots[name] for name in names for host in self._hosts if name in host.volume_slots}
+
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
     ) -> tuple[Filter, ...]:

@@ -49,7 +49,10 @@ def fill_slots(plan: PlanBuilder, service: Service, count: int) -> Steps[str | N
         placement = search.place_in(service, number)
         if isinstance(placement, Unschedulable):
             return placement.why
-        add_unit(plan, service, number, placement, f"the scale of {service.name} is {service.scale}")
+        slot = plan.scheduler.slot_on(service, placement.host_id, number)
+        if slot is None:
+            return None
+        add_unit(plan, service, slot, placement, f"the scale of {service.name} is {service.scale}")
     return None
 
 

@@ -97,6 +97,14 @@ def test_move_is_done_only_after_the_stop_and_cannot_be_called_off_then() -> Non
     assert "is over" in refusal(state, c.CancelVolumeMove(uuid=UUID, host_id=1))
 
 
+def test_number_of_a_replica_moves_with_its_data() -> None:
+    state = done(
+        on_h1(labels={"corral.volumes": "per-host"}), c.Batch(commands=(MOVE, step("copying"), step("stopping")))
+    )
+    state = done(settled(state), step("done"))
+    assert (state.hosts[1].volume_slots, state.hosts[2].volume_slots) == ({}, {"db": 1})
+
+
 def test_containers_run_on_the_source_again_after_a_failure() -> None:
     state = done(settled(stopping()), step("failed"))
     assert [(row.id, row.host_id) for row in running(state)] == [(1, 1)]

@@ -77,6 +77,58 @@ def test_volumes_per_host_are_all_taken_again_before_a_new_one_is_made() -> None
     assert hosts(after(done(state, c.UpdateService(id=1, scale=3)), OPEN)) == [1, 2, 3]
 
 
+PER_HOST = having("db", labels={VOLUMES_LABEL: "per-host"})
+DOWN_AND_UP = c.RemoveService(id=1), replace(AGAIN, launch=PER_HOST, scale=3)
+
+
+def numbers(state: State) -> dict[int | None, int | None]:
+    return {row.host_id: row.number for row in live(state) if row.launch == PER_HOST}
+
+
+def numbered_out_of_order() -> State:
+    """Return three replicas with data per host, in an order in which the scheduler would not place them again."""
+    state = after(done(shop(scale=2, launch=PER_HOST), CLOSE), OPEN, c.UpdateService(id=1, scale=3))
+    assert numbers(state) == {2: 1, 3: 2, 1: 3}
+    return state
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        DOWN_AND_UP,
+        (c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=3)),
+        (c.Batch(commands=tuple(replace(REPLACE, id=each) for each in (1, 2, 3))),),
+    ],
+)
+def test_replica_with_data_per_host_keeps_its_number(commands: tuple[c.SingleCommand, ...]) -> None:
+    assert numbers(after(numbered_out_of_order(), *commands)) == {2: 1, 3: 2, 1: 3}
+
+
+def test_number_waits_for_its_host_and_the_other_replicas_do_not() -> None:
+    state = after(numbered_out_of_order(), c.SetHostState(id=2, state="inactive"), *DOWN_AND_UP)
+    assert numbers(state) == {3: 2, 1: 3}
+    assert numbers(after(state, c.SetHostState(id=2, state="active"))) == {2: 1, 3: 2, 1: 3}
+
+
+def test_replica_is_not_placed_beside_its_predecessor_that_is_being_removed() -> None:
+    state = after(numbered_out_of_order(), REPLACE, CLOSE, replace(REPLACE, id=3))
+    state = planned(done(state, replace(REPLACE, id=4)))
+    assert [(row.host_id, row.number) for row in live(state) if row.desired == "running"] == [(3, 2)]
+
+
+def test_new_volume_gets_the_number_whose_data_was_deleted() -> None:
+    down, up = DOWN_AND_UP
+    state = after(numbered_out_of_order(), down, c.ForgetVolume(host_id=3, name="db"))
+    assert state.hosts[3].volume_slots == {}
+    assert numbers(after(state, up)) == {2: 1, 3: 2, 1: 3}
+
+
+def test_other_user_of_a_volume_does_not_change_its_number() -> None:
+    state = after(numbered_out_of_order(), c.UpdateService(id=1, scale=0))
+    state = after(with_service(state, "backup", launch=DB), c.RemoveService(id=2), c.UpdateService(id=1, scale=3))
+    assert numbers(state) == {2: 1, 3: 2, 1: 3}
+
+
 def test_service_returns_to_its_own_copy_of_a_volume() -> None:
     state = with_service(after(shop(scale=1, launch=DB)), "other", launch=having("db", requested_host_id=2))
     assert hosts(after(state, CLOSE, REPLACE)) == [2]
