@@ -48,6 +48,11 @@ class Database:
         rows = ask(str(self.lab.docker_socket(host)), "GET", "/containers/json").body
         return [row for row in rows if f"postgres/{kind}" in row["Labels"].get("io.rancher.stack_service.name", "")]
 
+    def etcd_names(self) -> dict[str, list[str]]:
+        """Return the names of the running members of etcd on each host."""
+        rows = {host: self.containers(host, "etcd") for host in self.world.hosts}
+        return {host: [row["Labels"]["io.rancher.container.name"] for row in rows[host]] for host in rows}
+
     def request(self, host: str, kind: str, path: str, method: str = "GET") -> tuple[int, bytes]:
         """Send a request to a host's member, and return status and body; the status is 0 without an answer."""
         network = Path(f"/proc/{self.lab.space(host).holder}/ns/net")
@@ -140,13 +145,14 @@ def upgrade(database: Database) -> None:
 def test_no_acknowledged_order_is_lost_in_a_power_loss_a_partition_and_an_upgrade(world: ShopWorld) -> None:
     database = Database(world)
     node(world, database.folder, "compose up -d")
+    # The shop comes later, because its uploads are on one host.
+    assert node(world, database.folder, "host simulate-failure").count("is lost: no outage") == 3
     node(world, world.project, "compose -f compose.yaml -f compose.ha.yaml up -d")
     client = ShopClient(world.cluster, world.hosts)
     client.wait_acknowledged()
     primary = database.wait_whole()
     assert database.request(primary, "server", "/restart", "POST")[0] == 401
     assert "Sync Standby" in node(world, database.folder, "compose exec -T server member patronictl list")
-    node(world, database.folder, "host simulate-failure", 4)
 
     with ordering_through(f"{primary} loses power", database, client):
         time.sleep(2)
@@ -168,3 +174,16 @@ def test_no_acknowledged_order_is_lost_in_a_power_loss_a_partition_and_an_upgrad
     with ordering_through("upgrade", database, client):
         upgrade(database)
     eventually(lambda: not world.problems(), "the problem list empties")
+
+    # The host of the first member returns last, so a scheduler that numbers from 1 would give that name to another.
+    names = database.etcd_names()
+    late = min(names, key=names.__getitem__)
+    node(world, database.folder, "compose down")
+    node(world, database.folder, f"host deactivate {late}")
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(node, world, database.folder, "compose up -d")
+        eventually(lambda: database.etcd_names() == names | {late: []}, "two members of etcd return", timeout=PATIENCE)
+        node(world, database.folder, f"host activate {late}")
+        command.result()
+    assert database.etcd_names() == names
+    assert database.violations(client) == {}

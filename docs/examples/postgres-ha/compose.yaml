@@ -7,20 +7,6 @@ x-image: &image
   build: .
   image: postgres-ha
 
-x-etcd: &etcd
-  <<: *image
-  environment:
-    ETCD_DATA_DIR: /var/lib/etcd
-    ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
-    ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
-    ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
-    ETCD_AUTO_COMPACTION_RETENTION: 1h
-  labels:
-    postgres-ha.role: etcd
-    io.rancher.scheduler.affinity:container_label_ne: postgres-ha.role=etcd
-  # With the strategy `none`, Corral reports a failed check and restarts nothing: a restart brings no majority back.
-  health_check: {port: 2379, request_line: /health, strategy: none}
-
 services:
   # The name for clients.
   primary:
@@ -42,12 +28,13 @@ services:
       update_config: {parallelism: 1, monitor: 10s}
     environment:
       DATABASE: ${DATABASE:-shop}
+      PATRONI_ETCD3_HOSTS: ${COMPOSE_PROJECT_NAME}_etcd_1:2379,${COMPOSE_PROJECT_NAME}_etcd_2:2379,${COMPOSE_PROJECT_NAME}_etcd_3:2379
     secrets: [db_password, superuser_password, replication_password, patroni_password]
     volumes:
       - data:/var/lib/postgresql/data
     shm_size: 256m
     stop_grace_period: 1m
-    depends_on: [etcd1, etcd2, etcd3]
+    depends_on: [etcd]
     health_check: {port: 8008, request_line: /readiness, strategy: none}
     # Patroni's check also passes for a standby that receives nothing.
     healthcheck:
@@ -56,28 +43,34 @@ services:
       retries: 6
       start_period: 1h
 
-  # A member of etcd needs a fixed name that stays with its data, so each is a service.  Because of `depends_on`,
-  # an upgrade takes them one after the other.
-  etcd1:
-    <<: *etcd
-    command: etcd --name etcd1 --initial-advertise-peer-urls http://etcd1:2380 --advertise-client-urls http://etcd1:2379
-    volumes: [etcd1:/var/lib/etcd]
-  etcd2:
-    <<: *etcd
-    command: etcd --name etcd2 --initial-advertise-peer-urls http://etcd2:2380 --advertise-client-urls http://etcd2:2379
-    volumes: [etcd2:/var/lib/etcd]
-    depends_on: [etcd1]
-  etcd3:
-    <<: *etcd
-    command: etcd --name etcd3 --initial-advertise-peer-urls http://etcd3:2380 --advertise-client-urls http://etcd3:2379
-    volumes: [etcd3:/var/lib/etcd]
-    depends_on: [etcd2]
+  # Each replica keeps its name with its data, and the label makes that name its host name.
+  etcd:
+    <<: *image
+    deploy:
+      replicas: 3
+      placement: {max_replicas_per_node: 1}
+    labels:
+      io.rancher.container.hostname_override: container_name
+    command: >-
+      sh -c 'exec etcd --name $$HOSTNAME
+      --initial-advertise-peer-urls http://$$HOSTNAME:2380 --advertise-client-urls http://$$HOSTNAME:2379'
+    environment:
+      ETCD_DATA_DIR: /var/lib/etcd
+      ETCD_INITIAL_CLUSTER: "\
+        ${COMPOSE_PROJECT_NAME}_etcd_1=http://${COMPOSE_PROJECT_NAME}_etcd_1:2380,\
+        ${COMPOSE_PROJECT_NAME}_etcd_2=http://${COMPOSE_PROJECT_NAME}_etcd_2:2380,\
+        ${COMPOSE_PROJECT_NAME}_etcd_3=http://${COMPOSE_PROJECT_NAME}_etcd_3:2380"
+      ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+      ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
+      ETCD_AUTO_COMPACTION_RETENTION: 1h
+    volumes:
+      - etcd:/var/lib/etcd
+    # With the strategy `none`, Corral reports a failed check and restarts nothing: a restart brings no majority back.
+    health_check: {port: 2379, request_line: /health, strategy: none}
 
 volumes:
   data:
-  etcd1:
-  etcd2:
-  etcd3:
+  etcd:
 
 secrets:
   db_password: {file: ./secrets/db_password}

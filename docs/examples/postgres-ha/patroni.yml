@@ -1,8 +1,5 @@
 scope: postgres
 
-etcd3:
-  hosts: [etcd1:2379, etcd2:2379, etcd3:2379]
-
 restapi:
   listen: 0.0.0.0:8008
 
