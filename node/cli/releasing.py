@@ -72,8 +72,8 @@ def rolls_back_by_release(stack: Json) -> bool:
 def restore_release(session: ApiSession, stack: Json, number: int | None, *, yes: bool) -> Json:
     """Roll a stack back to a release, by default the one that served last, and return the new release.
 
-    Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used, or a
-    domain loses a restriction.
+    Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used, a
+    domain loses a restriction, or a scheduled job is left with a build that may be later than the release.
     """
     from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
 

@@ -83,6 +83,11 @@ def is_local(image: str) -> bool:
     return image.lower().startswith(PREFIX)
 
 
+def is_mutable_tag(image: str) -> bool:
+    """Whether an image name can stand for another build later: it has neither a digest nor the id of a local image."""
+    return "@" not in image and not is_local(image)
+
+
 def is_image_name(name: str) -> bool:
     """Whether a local image can have this name."""
     return len(name) <= MAX_NAME and NAME.fullmatch(name) is not None

@@ -2,10 +2,11 @@
 
 Containers of a new version start out with the build UNRESOLVED, and are not created in Docker yet. Their hosts resolve
 the tag to a digest or id and report it. `pin_build` stores the first reported build in the service and in the waiting
-containers. Later containers copy it from the service.
+containers. Later containers copy it from the service. A scheduled job has no container until it runs, so `pin_jobs`
+gives it the build of a service that is deployed with it.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
 from msgspec.structs import replace
@@ -76,6 +77,14 @@ def pin_build(txn: Txn, row: Container) -> None:
     waiting = (each for each in alike if each.launch.image == image and each.id != row.id)
     for each in (row, *islice(waiting, MAX_PINNED)):
         txn.put(replace(each, build=build))
+
+
+def pin_jobs(txn: Txn, services: Sequence[Service]) -> None:
+    """Give each scheduled job among `services` that has no build yet the one that another of them has for its image."""
+    known = {(row.launch.image, row.launch.platform): row.builds for row in services if row.launch.image in row.builds}
+    for job in (row for row in services if row.schedule is not None and not row.builds):
+        if builds := known.get((job.launch.image, job.launch.platform)):
+            txn.put(with_builds(job, {job.launch.image: builds[job.launch.image]}))
 
 
 def build_in_use(row: Container) -> ImageBuild | None:

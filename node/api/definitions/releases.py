@@ -187,6 +187,8 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
     extra = {"release": target.number, "risksData": bool(risks)}
     if plan.lifted and not data.get("downgrade"):
         risks.append(f"removes the restriction {', '.join(plan.lifted)}")
+    if plan.unpinned and not data.get("downgrade"):
+        risks.append(f"cannot restore every image: {'; '.join(plan.unpinned[:5])}")
     if risks:
         detail = f"release {target.number} {', and '.join(risks)}"
         raise ApiError("Conflict", detail, field="downgrade", extra=extra)
@@ -268,7 +270,8 @@ RELEASES = (
                 CREATE,
                 description=(
                     "whether earlier images may run on data that later ones have used, the volumes of relative"
-                    " paths that were added since may be unmounted, and domains may lose restrictions"
+                    " paths that were added since may be unmounted, domains may lose restrictions, and scheduled jobs"
+                    " may keep later builds"
                 ),
             ),
             "key": RELEASE_KEY,

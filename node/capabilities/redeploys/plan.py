@@ -23,6 +23,7 @@ from node.model import (
     State,
     UsualPace,
 )
+from node.model.local_images import is_mutable_tag
 from node.state.rules.clashes import can_start_first
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
@@ -162,6 +163,8 @@ def _plan_service(
         return RedeployMove(row, step=RedeployStep(name=row.name, status="upgrading", stamp=row.upgrade.previous_stamp))
     if row.state == "upgrading" and row.failing_since is not None and row.mended_at is None:
         return outcome(row, "failed", f"it has this image already, and does not serve: {row.message}")
+    if row.schedule is not None and not row.builds and is_mutable_tag(row.launch.image):
+        return outcome(row, "unchanged", f"its first run takes the newest build of {row.launch.image}")
     return outcome(row, "unchanged", "" if _tags_of(row) else "it runs no tag of a registry")
 
 

@@ -226,6 +226,7 @@ def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.A
     exceptions += (f"{name} would start without {volumes}" for name, volumes in plan.unmounts.items())
     outcome = f"rolled back to release {good.number}" + (f", but {'; '.join(exceptions)}" if exceptions else "")
     outcome += f"; that removes the restriction {', '.join(plan.lifted)}" if plan.lifted else ""
+    outcome = "; ".join((outcome, *plan.unpinned))
     return replace(step, state="rolling-back", message=f"{step.message}; {outcome}", changes=tuple(plan.changes))
 
 

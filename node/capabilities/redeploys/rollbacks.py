@@ -27,6 +27,7 @@ from node.model import (
     State,
     UsualPace,
 )
+from node.model.local_images import is_mutable_tag
 from node.state.builds import is_current_version
 from node.state.jobs import has_ended, runs_once
 from node.state.launch_history import version_numbered
@@ -92,6 +93,8 @@ class RollbackPlan:
     """Why other services cannot go back."""
     lifted: list[str] = field(default_factory=list)
     """The restrictions of domains that the changes remove, in words."""
+    unpinned: list[str] = field(default_factory=list)
+    """A warning for each scheduled job whose build the release does not know, and so cannot restore."""
 
     def asks_consent(self, name: str, why_kept: str, unmounted: str) -> bool:
         """Note a service in `kept` and in `unmounts` where the text is not empty, and return whether either is."""
@@ -193,8 +196,18 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
         runs_on = only is not None and _is_needed_by_data(view, row, restarted, plan.kept)
         # These come first, since a domain must be free before it returns to its earlier service.
         plan.changes[:0] = _withdraw(row, restored, stops=not runs_on)
-    plan.lifted = _lifted_by(view, restored)
+    plan.lifted, plan.unpinned = _lifted_by(view, restored), _describe_unpinned(view, target)
     return plan
+
+
+def _describe_unpinned(view: StackView, target: Release) -> list[str]:
+    jobs = (each for each in target.services if each.id in view.services and view.services[each.id].schedule)
+    return [
+        f"{job.name} may run a later build of {image}, since it had not run by then"
+        for job in jobs
+        for image, digest in job.images.items()
+        if not digest and is_mutable_tag(image)
+    ]
 
 
 def _lifted_by(view: StackView, restored: Sequence[ReleasedService]) -> list[str]:
@@ -266,7 +279,9 @@ def _versions_since(view: StackView, row: Service, number: int | None) -> list[S
 def _has_used_data(view: StackView, row: Service, released: ReleasedService) -> bool:
     """Whether an image of the service itself that `released` lacks may have started on its data since."""
     used = _versions_since(view, row, released.version)
-    digests = {build.digest or build.id for each in used for build in each.builds.values()}
+    # Without a digest, a job takes what its image name stands for now, which is no earlier build.
+    unpinned = {image for image, digest in released.images.items() if row.schedule and not digest}
+    digests = {build.text for each in used for image, build in each.builds.items() if image not in unpinned}
     return bool(digests - {*released.images.values()}) and writes_data(view, row) and not is_completed_job(view, row)
 
 
@@ -314,7 +329,8 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
     if _has_used_data(view, row, released):
         return "keeps its new image, which has started on its data"
     # An image that is meant to run at present does not return to the data.
-    builds = (each.build for each in view.containers[row.id] if each.desired == "running")
+    running = (each.build for each in view.containers[row.id] if each.desired == "running")
+    builds = running if row.schedule is None else row.builds.values()
     staying = {each.digest or each.id for each in builds if each and STATE_TRAITS[row.state].runs}
     returning = [use for use in _writes_of(version_numbered(row, released.version) or row) if use.image not in staying]
     for own in () if is_completed_job(view, row) else returning:

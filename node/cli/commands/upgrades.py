@@ -24,6 +24,7 @@ from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.releasing import list_releases
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
+from node.model.local_images import is_mutable_tag
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -410,6 +411,13 @@ def _step(noun: str, name: str) -> click.Command:
     return command
 
 
+def _warn_of_unpinned_job(session: ApiSession, found: NamedRow, launch: Json | None, digests: Json | None) -> None:
+    """Warn if a scheduled job goes back to a version, with `launch` and `digests`, that has no build to go back to."""
+    image = (launch or {}).get("imageUuid", "").removeprefix("docker:")
+    if found.row.get("schedule") and image and not digests and is_mutable_tag(image):
+        session.note(clean(f"warning: {found.names[0]} has not run in that version, and takes the newest {image}"))
+
+
 def _last_released_version(session: ApiSession, service: Json, *, yes: bool) -> int | None:
     """Return the version that served before the present one, if no upgrade is open and a release tells.
 
@@ -470,6 +478,9 @@ def rollback(
     if number is None:
         if batch_size is not None or interval is not None:
             raise click.UsageError("--batch-size and --interval need --to: the upgrade that is rolled back has its own")
+        for each in session.find_all("service", services):
+            undone = open_upgrade(each.row).get("inServiceStrategy") or {}
+            _warn_of_unpinned_job(session, each, undone.get("previousLaunchConfig"), undone.get("previousImageDigests"))
         run_upgrade_step(session, "service", "rollback", services, yes=yes)
         return
     if len(services) > 1:
@@ -481,6 +492,7 @@ def rollback(
     if version["until"] is None:
         raise CliError(f"{name} has version {number} already", "", f"see `node service history {name}`")
     _confirm_opened_domains(session, found.row, launch, yes=yes)
+    _warn_of_unpinned_job(session, found, launch, version.get("imageDigests"))
     undone = open_upgrade(found.row).get("inServiceStrategy") or {}
     has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
     previous = {key: value for key, value in (undone.get("previousLaunchConfig") or {}).items() if key != "version"}

@@ -24,7 +24,7 @@ from node.model import (
     State,
     WantedLink,
 )
-from node.state.builds import is_current_version
+from node.state.builds import is_current_version, pin_jobs
 from node.state.handlers import HANDLERS, handles
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.service_kinds import runs_containers
@@ -116,6 +116,7 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
     _check_size(txn, stack, command)
     before, earlier = services_of(txn, stack), stack.open_release
     stack = replace(stack, releases=tuple(_superseded_if_removed(each, before) for each in stack.releases))
+    stack = _with_late_digests(txn, stack)
     restored = next((each for each in stack.good_releases if each.number == command.restores), None)
     txn.put(_with_baseline(txn, stack) if earlier is None else _with_superseded(stack, txn.at))
     if command.upgrade is not None:
@@ -147,6 +148,16 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
     txn.put(_with_release(stack, release))
     _update_readiness_checks(txn, stack.id, release.watched, before)
     return Done("stack", stack.id)
+
+
+def _with_late_digests(txn: Txn, stack: Stack) -> Stack:
+    """If the latest release serves, add the digests to it that its scheduled jobs have got at their first runs."""
+    if not stack.releases or (latest := stack.releases[-1]).state != "succeeded":
+        return stack
+    services = tuple(
+        each if all(each.images.values()) else _with_resolved_images(txn, each) for each in latest.services
+    )
+    return replace(stack, releases=(*stack.releases[:-1], replace(latest, services=services)))
 
 
 def _still_retired(txn: Txn, stack: Stack, earlier: Release | None, command: c.DeployRelease) -> set[int]:
@@ -273,6 +284,8 @@ def advance_release(txn: Txn, command: c.AdvanceRelease) -> Done:
     if release.state == "rolling-back" and command.state != "failed":
         raise RefusedError("Conflict", f"release {command.number} of stack {stack.name} is being rolled back")
     _apply(txn, stack, command.changes)
+    if command.state == "succeeded":
+        pin_jobs(txn, [row for each, row in services_of(txn, stack).items() if each in release.watched])
     release = replace(
         release,
         state=command.state,

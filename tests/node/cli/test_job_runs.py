@@ -29,6 +29,13 @@ def test_schedule_is_created_changed_in_parts_and_shown(typed: Typed, served: Se
     assert "node service start shop/report" in typed("service", "run", "shop/report").err
 
 
+@pytest.mark.parametrize("words", [(), ("--to", "1")])
+def test_rollback_to_a_version_that_never_ran_warns_that_it_follows_the_tag(typed: Typed, words: tuple[str]) -> None:
+    lines(typed(*CREATE, "--schedule", "0 0 1 1 *"))
+    lines(typed("service", "upgrade", "shop/report", "report:2"))
+    assert "takes the newest report" in typed("service", "rollback", "shop/report", *words).err
+
+
 def test_what_cannot_be_scheduled_is_refused(typed: Typed) -> None:
     assert "has a bad day-of-month" in typed(*CREATE, "--schedule", "0 0 30 2 *").err
     assert "is no time zone" in typed(*CREATE, "--schedule", "0 0 * * *", "--timezone", "Europe/Bonn").err
@@ -66,7 +73,7 @@ def test_deployments_neither_run_a_job_nor_wait_for_its_run(compose: Compose, ty
     assert services(served)["report"].schedule == Schedule(
         cron="0 4 * * *", timezone="Europe/Berlin", timeout_ms=3_600_000
     )
-    lines(compose("up -d --rollback"))
+    lines(compose("up -d --rollback --yes"))
     lines(typed("service", "upgrade", "shop/report", "--env", "NEW=1"))
     job = services(served)["report"]
     assert (job.schedule, job.launch.image) == (
