@@ -13,7 +13,15 @@ from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.cluster import notices_of_unscheduled_data, problems_of_volume_backups
 from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.monitoring.problem_list import ProblemList
-from node.capabilities.volumes.plan.backups import FIRST_MS, LATE_MS, RETRY_MS, due_check, next_backup, volumes_in
+from node.capabilities.volumes.plan.backups import (
+    FALLBACK_MS,
+    FIRST_MS,
+    LATE_MS,
+    RETRY_MS,
+    due_check,
+    next_backup,
+    volumes_in,
+)
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
@@ -289,6 +297,17 @@ def test_backups_by_cron_are_due_at_its_times_and_overdue_after_the_second() -> 
     assert next_backup(replica.state, replica.state.hosts[1], replica.now) == (monday_noon + day, command)
     assert not any(problems_of_volume_backups(replica.state, monday_noon + 7 * day + LATE_MS))
     assert any(problems_of_volume_backups(replica.state, monday_noon + 7 * day + LATE_MS + 1))
+
+
+def test_backups_go_on_when_their_cron_expression_has_no_further_due_time() -> None:
+    replica = with_database()
+    replica.apply(c.UpdateService(id=1, backup={"every": "0 0 1 1 *"}))
+    replica.now = 253_400_000_000_000  # December 9999 stands in for a change of rules: the calendar has no next year.
+    _, command = next_backup(replica.state, replica.state.hosts[1], replica.now) or (0, task())
+    replica.apply(replace(command, uuid="0123456789"))
+    for step in ("running", "done"):
+        report(replica, step)
+    assert next_backup(replica.state, replica.state.hosts[1], replica.now) == (replica.now + FALLBACK_MS, command)
 
 
 @pytest.mark.parametrize("kind", [c.SetBackupSchedule, c.UpdateService])
