@@ -28,7 +28,7 @@ from node.plan.leader.placement.filters import (
 )
 from node.plan.leader.placement.ranking import HostScore, Ranking
 from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
-from node.plan.leader.placement.volume_homes import VolumeHomes
+from node.plan.leader.placement.volume_homes import NotMoving, VolumeHomes
 from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, Subnet, parse_subnet
@@ -336,6 +336,8 @@ def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[
                 named.append(each.detail(allocations, host) if len(named) < MAX_NAMED_HOSTS else "")
                 remedies[each.remedy] = each.remedy_is_safe
                 break
+    if NotMoving.remedy in remedies:  # Nobody should give up data because of an obstacle that passes by itself.
+        remedies = {remedy: True for remedy, is_safe in remedies.items() if is_safe}
     advice = " or ".join(sorted(remedies, key=lambda each: not remedies[each]))
     return f"no host fits: {_summarize_exclusions(excluded)}: {advice}"
 

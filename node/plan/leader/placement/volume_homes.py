@@ -83,8 +83,20 @@ class NoOtherWriter(Filter):
 
 
 @dataclass(frozen=True)
+class NotMoving(Filter):
+    """Excludes hosts on which a migration holds the volume `name`: its target, and its source in the last pass."""
+
+    remedy = "wait for the move, which `node volume moves` shows"
+    name: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        claim = blocking_claim(host, [self.name], "container")
+        return f"in a move of {shorten_name(self.name)}" if claim is not None and claim.kind == "hold" else None
+
+
+@dataclass(frozen=True)
 class NoOldCopy(Filter):
-    """Excludes hosts on which a migration has left an outdated or incomplete copy of the volume `name`."""
+    """Excludes hosts on which a migration has left an outdated copy of the volume `name`."""
 
     remedy = "see `node volume ls`, and delete that copy with `node volume rm HOST:NAME`"
     remedy_is_safe = False
@@ -92,7 +104,8 @@ class NoOldCopy(Filter):
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         claim = blocking_claim(host, [self.name], "container")
-        return None if claim is None else f"left with an outdated copy of {shorten_name(self.name)}"
+        is_outdated = claim is not None and claim.kind == "outdated"
+        return f"left with an outdated copy of {shorten_name(self.name)}" if is_outdated else None
 
 
 class VolumeHomes:
@@ -157,8 +170,9 @@ class VolumeHomes:
         return tuple(found)
 
     def without_old_copies(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
-        """Return the filters that exclude hosts with an outdated or incomplete copy of a unit's volumes."""
-        return tuple(NoOldCopy(name) for each in launches for name in each.named_volumes if name in self._held)
+        """Return the filters that exclude hosts on which a unit's volumes are being moved, or are outdated."""
+        names = [name for each in launches for name in each.named_volumes if name in self._held]
+        return (*map(NotMoving, names), *map(NoOldCopy, names))
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.

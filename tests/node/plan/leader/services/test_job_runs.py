@@ -227,6 +227,20 @@ def test_job_waits_for_the_host_of_its_running_container_however_many_runs_fail(
     assert [(run.number, run.container_id) for run in cluster.job.runs] == [(1, 1), *((n, None) for n in range(5, 9))]
 
 
+def test_run_that_is_due_during_a_move_of_its_volume_waits_for_the_move() -> None:
+    cluster = Cluster(data_volumes=("rows:/rows",))
+    cluster.run(0)
+    cluster.apply(c.MoveVolume(uuid="move", host_id=1, target_id=2, volumes=("rows",)))
+    report = c.ReportVolumeMove(node=node_id(1), uuid="move", step="copying")
+    cluster.apply(c.Batch(commands=(report, replace(report, step="stopping"))))
+    cluster.wait(12 * HOUR)
+    assert cluster.last.message.endswith(": wait for the move, which `node volume moves` shows")
+    assert "outdated" not in cluster.last.message
+    cluster.apply(replace(report, step="done"))
+    cluster.wait(0)
+    assert (cluster.last.number, cluster.container.host_id) == (2, 2)
+
+
 def run_with_anonymous_volume(cluster: Cluster) -> None:
     cluster.apply(c.StartRun(id=1))
     cluster.wait(0)
