@@ -31,10 +31,12 @@ class VolumeUser(msgspec.Struct, frozen=True, gc=False):
 def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
     """Yield the users of a volume, services first.
 
-    Services do not count as users of an outdated copy, which a move to another host has left behind.
+    Services do not count as users of an outdated copy, which a move to another host has left behind. Containers
+    with the same name, as those of a scheduled job's runs, count as one.
     """
     named = index.found(users_by_name).get((volume.environment_id, volume.name or ""), ())
-    return chain(() if copy_status(index, volume) == "outdated" else named, map(VolumeUser, volume.holders))
+    holders = {row.title if isinstance(row, Container) else row.id: row for row in volume.holders}.values()
+    return chain(() if copy_status(index, volume) == "outdated" else named, map(VolumeUser, holders))
 
 
 def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated"] | None:

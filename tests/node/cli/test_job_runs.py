@@ -111,3 +111,14 @@ def test_compose_file_with_a_senseless_schedule_is_refused_at_its_line(
     write(f"services: {{{entries}}}")
     error = compose("up -d").err
     assert (why in error, "compose.yaml:1:" in error) == (True, True), error
+
+
+def test_volume_names_the_containers_of_all_runs_once(typed: Typed, monkeypatch: pytest.MonkeyPatch) -> None:
+    def ends_at_once(row: Container) -> ContainerStatus:
+        return replace(seen_as_wanted(row), status="exited", exit_code=0)
+
+    monkeypatch.setattr("tests.fakes.states.seen_as_wanted", ends_at_once)
+    lines(typed(*CREATE, "--schedule", "0 0 1 1 *", "-v", "rows:/rows"))
+    for _ in range(2):
+        typed("service", "run", "shop/report")
+    assert typed("volume", "ls").out.count("shop_report_1") == 1
