@@ -115,7 +115,9 @@ def _run(job: FetchJob, scratch: Path) -> None:
         signal.alarm(0)  # From here on, the daemon limits the time.
         with redirect_stdout(sys.stderr):
             result = deploy_checkout(scratch / "checkout", msgspec.json.decode(line, type=DeployJob))
-    _answer(msgspec.json.encode(msgspec.structs.replace(result, error=_printable(result.error))))
+    why = _printable(result.error)
+    print(f"Commit {head.commit.id[:12]} {f'has failed: {why}' if why else 'is deployed'}", file=sys.stderr)
+    _answer(msgspec.json.encode(msgspec.structs.replace(result, error=why)))
 
 
 def main() -> None:

@@ -50,5 +50,9 @@ class AdvanceGitDeployment(Command, frozen=True, kw_only=True, forbid_unknown_fi
     """If set, a deployment of this commit begins, and takes the place of one that an earlier leader has left open."""
     log: str = ""
     """More output of the open deployment."""
+    input_digests: dict[str, str] | None = None
+    """If set, replaces the source's field of this name."""
+    queued_for: str = ""
+    """Why the redeploy has to wait. It is shown until the next of these commands."""
     outcome: RedeployStep | None = None
     """If set, the redeploy ends with this result, and so does its open deployment."""

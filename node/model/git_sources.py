@@ -75,6 +75,11 @@ class GitSource(Row, GitSourceConfig, frozen=True, kw_only=True, forbid_unknown_
     error_since: int | None = None
     deployments: tuple[GitDeployment, ...] = ()
     """The latest deployments, oldest first. Only the last one can be open."""
+    input_digests: dict[str, str] = {}
+    """The digest of what each of the stack's images was built from, by the image's reference.
+
+    A change of the source empties it: with more rights, it must not keep what was built with fewer.
+    """
 
     @property
     def secret_purpose(self) -> str:

@@ -60,13 +60,17 @@ def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None
         release = listed(node, "stack", "releases", "shop")[-1]
         assert (release["commit"], release["commitAuthor"], release["commitSubject"]) == (second[:12], "Ada", "change")
 
+        third = repository.commit({"README": "It changes no service."})
+        assert call_webhook(node, hook) == (200, "unchanged")
+        assert do(node, "stack", "git", "log", "shop").splitlines()[-1] == f"Commit {third[:12]} is deployed"
+
         do(node, "stack", "rollback", "shop")
         assert call_webhook(node, hook) == (200, "unchanged")
         assert service(node, "web")["launchConfig"]["imageUuid"] == "docker:nginx:1"
 
         repository.commit({"deploy/compose.yaml": "services: {web: {image: nginx, privileged: true}}"})
         assert [call_webhook(node, hook) for _ in range(2)] == [(422, "failed")] * 2
-        assert [each["state"] for each in listed(node, "stack", "git", "ls", "shop")][1:] == ["succeeded", "failed"]
+        assert [each["state"] for each in listed(node, "stack", "git", "ls", "shop")][2:] == ["succeeded", "failed"]
         assert "needs privileges on hosts" in do(node, "stack", "git", "log", "shop")
         eventually(lambda: "stack git log shop" in run(node, "problems").out, "it is a problem")
         says(run(node, "stack", "redeploy", "shop"), 1, "needs privileges on hosts")
@@ -82,7 +86,7 @@ def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tm
         do(node, "stack", *words, "shop")
         return re.findall(r"Building shop-(\w+)", do(node, "stack", "git", "log", "shop"))
 
-    [node], repository = light.make(1), GitRepository(tmp_path / "git")
+    [node, *others], repository = light.make(3), GitRepository(tmp_path / "git")
     compose = "services: {a: {build: {context: a, args: [X]}}, b: {build: b}, c: {build: b, pull_policy: build}}"
     files = {"compose.yaml": compose, "a/Dockerfile": "FROM x", "b/Dockerfile": "FROM x", "b/.dockerignore": "*.txt"}
     repository.commit(files)
@@ -91,6 +95,8 @@ def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tm
         for change, expected in (({"b/notes.txt": ""}, "c"), ({"b/code": ""}, "bc"), ({".env": "X=1"}, "ac")):
             repository.commit(change)
             assert built("redeploy") == list(expected)
+        do(node, "cluster", "transfer-leader", next(each.name for each in others if each is not light.leader()))
+        assert built("redeploy") == ["c"]
         assert built("git", "set", "--host-privileges") == ["a", "b", "c"]
 
 

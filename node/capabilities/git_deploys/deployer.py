@@ -9,7 +9,7 @@ import logging
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from math import inf
 from weakref import WeakValueDictionary
@@ -24,13 +24,14 @@ from node.capabilities.git_deploys import plan
 from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import AdvanceGitDeployment, RedeployStack, ReportGitFetch
-from node.model import GitCommit, GitSource, Redeploy, RedeployStep, RefusedError, Stack
+from node.model import CLUSTER_WIDE, GitCommit, GitSource, Redeploy, RedeployStep, RefusedError, Stack
 from node.parts import Part
 from node.plan.internal_networks import admin_only_networks
 from node.ports import Replica, Unavailable
 from node.runtime.processes import open_program
 from node.runtime.wakeup import Wakeup
 from node.state.tables.git_sources import MAX_LOG_CHARS, ssh_host
+from node.state.tables.releases import latest_number
 from protocol.errors import AuthenticityError
 
 POLL_INTERVAL = 60.0
@@ -44,6 +45,8 @@ LOG_CHARS_PER_SECOND = 4000
 """The rate to which longer pauses limit those writes. Of faster output, only the end is kept."""
 POLLS_AT_ONCE, DEPLOYMENTS_AT_ONCE = 2, 3
 """Limits for each environment, so that the slow builds or servers of one delay no other."""
+ALL_POLLS_AT_ONCE, ALL_DEPLOYMENTS_AT_ONCE = 4, 6
+"""Limits for all environments together. No environment can take more than half, and free places go in turn."""
 
 log = logging.getLogger("corral.git")
 
@@ -63,9 +66,7 @@ class GitDeployer:
     now_ms: Callable[[], int]
     wakeup: Wakeup = field(default_factory=Wakeup)
     _limiters: WeakValueDictionary[tuple[int, int], trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
-    """The limiters that are in use, by environment id and limit."""
-    _input_digests: dict[int, dict[str, str]] = field(default_factory=dict)
-    """Those of each stack's latest DeployResult, by stack id. Without them, a deployment builds all images."""
+    """The limiters that are in use, by environment id (or CLUSTER_WIDE) and limit."""
 
     @property
     def part(self) -> Part:
@@ -86,8 +87,6 @@ class GitDeployer:
                 )
                 running = {row.id: row.running_redeploy for row in stacks if row.state == "active"}
                 wanted = {(stack_id, redeploy.number if redeploy else 0) for stack_id, redeploy in running.items()}
-                for stack_id in self._input_digests.keys() - running.keys():
-                    del self._input_digests[stack_id]
                 for key in tasks.keys() - wanted:
                     tasks.pop(key).cancel()
                 for key in sorted(wanted - tasks.keys()):
@@ -97,17 +96,36 @@ class GitDeployer:
                 is_busy = any(state.stacks[each].running_redeploy for each in state.git_sources)
                 await self.wakeup.wait(at_most=RETRY_DELAY if is_busy else POLL_INTERVAL if state.git_sources else inf)
 
-    def _limiter(self, environment_id: int, limit: int) -> trio.CapacityLimiter:
-        return self._limiters.setdefault((environment_id, limit), trio.CapacityLimiter(limit))
+    @asynccontextmanager
+    async def take_turn(self, stack: Stack) -> AsyncIterator[None]:
+        """Wait until the limits allow a subprocess for the stack's running redeploy, or else for a poll.
+
+        The environment's limit comes first, so that only a few of its stacks are ever ahead of those of another.
+        """
+        redeploy = stack.running_redeploy
+        own, total = (DEPLOYMENTS_AT_ONCE, ALL_DEPLOYMENTS_AT_ONCE) if redeploy else (POLLS_AT_ONCE, ALL_POLLS_AT_ONCE)
+        with ExitStack() as held:
+            for scope, limit, name in ((stack.environment_id, own, "environment"), (CLUSTER_WIDE, total, "cluster")):
+                limiter = self._limiters.setdefault((scope, limit), trio.CapacityLimiter(limit))
+                try:
+                    limiter.acquire_nowait()
+                except trio.WouldBlock:
+                    if redeploy:
+                        why = f"it waits for its turn: the {name} runs {limit} deployments at once"
+                        queued = AdvanceGitDeployment(id=stack.id, redeploy=redeploy.number, queued_for=why)
+                        await self.replica.submit(queued)
+                    await limiter.acquire()
+                held.callback(limiter.release)
+            yield
 
     async def _follow(self, stack: Stack, scope: trio.CancelScope) -> None:
-        stack_id, environment_id, redeploy = stack.id, stack.environment_id, stack.running_redeploy
+        stack_id, redeploy = stack.id, stack.running_redeploy
         with scope:
             while True:
                 if redeploy is None:
                     await trio.sleep(POLL_INTERVAL)
                 try:
-                    async with self._limiter(environment_id, DEPLOYMENTS_AT_ONCE if redeploy else POLLS_AT_ONCE):
+                    async with self.take_turn(stack):
                         if source := self.replica.state.git_sources.get(stack_id):
                             await (self._redeploy(source, redeploy) if redeploy else self.poll(source))
                 except* (RefusedError, Unavailable, OSError) as errors:
@@ -185,7 +203,7 @@ class GitDeployer:
         """Open a deployment, let the process carry it out, and return the result."""
         step = AdvanceGitDeployment(id=source.id, redeploy=redeploy.number)
         await self.replica.submit(msgspec.structs.replace(step, commit=commit))
-        digests = self._input_digests.pop(source.id, {})
+        release = latest_number(self.replica.state.stacks[source.id])
         job = DeployJob(
             stack=self.replica.state.stacks[source.id].name,
             path=source.path,
@@ -193,8 +211,7 @@ class GitDeployer:
             domain=source.domain,
             api_url=f"{self.api_url}/v1/projects/1a{source.scope}",
             api_key=deployment_key(self.lasting_key(), source, source.next_deployment_number),
-            # A changed source may have more rights, and then must not keep what was built with fewer.
-            input_digests=digests if source.tried else {},
+            input_digests=source.input_digests,
         )
         error = f"it was not done after {DEPLOY_TIMEOUT / 60:g} minutes"
         with trio.move_on_after(DEPLOY_TIMEOUT):
@@ -204,8 +221,11 @@ class GitDeployer:
             error = f"the process has ended with the status {await process.wait()}"
             with suppress(msgspec.DecodeError):
                 result = msgspec.json.decode(answer, type=DeployResult)
-                error, self._input_digests[source.id] = result.error, result.input_digests
-        return plan.outcome_of_commit(commit.id, error)
+                error = result.error
+                if result.input_digests not in ({}, source.input_digests):
+                    await self.replica.submit(msgspec.structs.replace(step, input_digests=result.input_digests))
+        has_released = latest_number(self.replica.state.stacks[source.id]) != release
+        return plan.outcome_of_commit(commit.id, error, "upgraded" if has_released else "unchanged")
 
     async def _copy_log(self, process: trio.Process, step: AdvanceGitDeployment) -> None:
         """Append the process's standard error to the open deployment's log, until it ends."""

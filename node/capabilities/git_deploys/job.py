@@ -29,7 +29,7 @@ class DeployJob(msgspec.Struct, frozen=True, kw_only=True):
     """The URL of the stack's environment in the API."""
     api_key: tuple[str, str]
     input_digests: dict[str, str] = {}
-    """Those of the previous deployment's result."""
+    """Those of the source."""
 
     def __repr__(self) -> str:
         return f"DeployJob({self.stack})"
@@ -41,4 +41,4 @@ class DeployResult(msgspec.Struct, frozen=True, kw_only=True):
     error: str = ""
     """Why it has failed; empty if the commit serves."""
     input_digests: dict[str, str] = {}
-    """The digest of the build context and options of each of the stack's images, by the image's reference."""
+    """The digest of the build's inputs for each of the stack's images, by the image's reference."""

@@ -103,7 +103,9 @@ def follow_redeploy(session: ApiSession, stack: Json, number: int) -> Json:
             steps = [{"name": "git", "state": state, "message": message}]
             redeploy = {"number": number, "state": "failed" if message else "done", "services": steps}
         is_done = redeploy["number"] >= number and redeploy["state"] in ("done", "failed")
-        return PollResult(redeploy, is_done, why="it prints nothing", milestone=sum(printed.values()), min_pause=0.3)
+        queued = [clean(each["message"]) for each in redeploy["services"] if each["state"] == "upgrading"]
+        why = "" if queued else "it prints nothing"
+        return PollResult(redeploy, is_done, queued, why, milestone=sum(printed.values()), min_pause=0.3)
 
     advice = f"see `node stack git log {name}`"
     result = follow(session, poll, f"the deployment of {name}", advice, default_timeout=WAIT_TIMEOUT)

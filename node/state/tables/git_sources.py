@@ -5,6 +5,7 @@ deployment is open only while its redeploy is running.
 """
 
 import re
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -28,6 +29,7 @@ from node.state.traffic.domains import parse_domain
 from node.state.txn import Txn
 
 MAX_DEPLOYMENTS = 5
+MAX_INPUT_DIGESTS = 100
 MAX_LOG_CHARS = 20_000
 """How much of the end of a deployment's output is kept."""
 MAX_VARIABLE_CHARS = 65_536
@@ -82,7 +84,8 @@ def set_git_source(txn: Txn, command: SetGitSource) -> Done:
     _end_redeploy(txn, stack, RedeployStep(name="git", status="failed", message="the source was changed meanwhile"))
     config = {name: getattr(command, name) for name in GitSourceConfig.__struct_fields__}
     new = GitSource(id=stack.id, uuid=command.uuid, created=txn.at, scope=stack.environment_id, url=command.url)
-    txn.put(replace(txn.table(GitSource).get(stack.id, new), **config, tried="", error="", error_since=None))
+    source = txn.table(GitSource).get(stack.id, new)
+    txn.put(replace(source, **config, tried="", error="", error_since=None, input_digests={}))
     redeploy_stack(txn, RedeployStack(id=stack.id, who=command.who, confinement=command.confinement))
     drop_unused_keys(txn, CLUSTER_WIDE)
     return Done("gitSource", stack.id)
@@ -117,6 +120,11 @@ def advance_git_deployment(txn: Txn, command: AdvanceGitDeployment) -> Done:
     source, redeploy = _source_of(txn, stack), stack.running_redeploy
     if redeploy is None or redeploy.number != command.redeploy:
         raise RefusedError("Conflict", f"stack {stack.name} has no redeploy {command.redeploy} under way")
+    queued = RedeployStep(name="git", status="upgrading", message=command.queued_for[:MAX_STEP_MESSAGE])
+    if (steps := {"git": queued} if command.queued_for else {}) != redeploy.steps:
+        txn.put(replace(stack, redeploy=replace(redeploy, steps=steps)))
+    if command.input_digests is not None:
+        source = replace(source, input_digests=dict(islice(command.input_digests.items(), MAX_INPUT_DIGESTS)))
     if command.commit is not None:
         earlier = _with_open(source, ended=txn.at, error="it was interrupted, as by a change of leader").deployments
         commit = GitCommit(**{name: getattr(command.commit, name)[:MAX_TEXT] for name in GitCommit.__struct_fields__})

@@ -55,6 +55,7 @@ export function StackGit({ stack }: { stack: Environment }) {
   if (!source) return <Problem error={error} />;
   const close = () => setAsked(null);
   const { redeploy } = stack.actions;
+  const queuedFor = stack.redeploy?.services[0]?.message;
   return (
     <section class="stack" aria-label={words.title}>
       <div class="line">
@@ -85,7 +86,7 @@ export function StackGit({ stack }: { stack: Environment }) {
           <Copyable text={source.deployKey} />
         </div>
       )}
-      {isBusy && rows.at(-1)?.state !== "running" && <p class="soft">{words.fetching}</p>}
+      {isBusy && rows.at(-1)?.state !== "running" && <p class="soft">{queuedFor ?? words.fetching}</p>}
       {[...rows].reverse().map((row, at) => (
         <Deployment key={row.number} row={row} isOpen={at === 0} />
       ))}
