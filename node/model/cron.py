@@ -35,6 +35,13 @@ def _unknown_zone(zone: str) -> ValueError:
     return ValueError(f"{zone[:60]!a} is no time zone: give a name such as Europe/Berlin or UTC")
 
 
+def system_zone_folders() -> tuple[str, ...]:
+    """Return the folders in which a time zone is looked up first. The package tzdata comes after them."""
+    from zoneinfo import TZPATH
+
+    return TZPATH
+
+
 def check_cron(expression: str, zone: str) -> None:
     """Raise ValueError unless the time zone exists and the expression is valid and ever due."""
     next_due(expression, zone, _CHECK_FROM)

@@ -21,6 +21,7 @@ COMPOSE = """
 services:
   web: {{image: "nginx:{tag}", expose: [8000], environment: {{WHO: $WHO, HERE: $PWD, LEAK: "${{PATH:-none}}"}}}}
   db: {{image: postgres, working_dir: /srv, environment: {{HERE: $PWD}}, volumes: ["${{PWD}}/data:/data"]}}
+  job: {{image: report, x-corral: {{schedule: "0 0 1 1 *", timezone: Europe/Berlin}}}}
 """
 
 
@@ -64,7 +65,7 @@ def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None
         assert call_webhook(node, hook) == (200, "unchanged")
         assert do(node, "stack", "git", "log", "shop").splitlines()[-1] == f"Commit {third[:12]} is deployed"
 
-        do(node, "stack", "rollback", "shop")
+        do(node, "stack", "rollback", "shop", "--yes")
         assert call_webhook(node, hook) == (200, "unchanged")
         assert service(node, "web")["launchConfig"]["imageUuid"] == "docker:nginx:1"
 

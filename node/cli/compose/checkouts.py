@@ -1,7 +1,7 @@
 """Runs `compose up -d --build` unattended on the checkout of a git repository, whose content is not trusted.
 
 One rule keeps the files from reaching the host, whichever key of a compose file names a path: while `up` runs, an audit
-hook (PEP 578) lets this process open nothing outside the checkout, and start no program.
+hook (PEP 578) lets this process open nothing outside the checkout and the time zone database, and start no program.
 """
 
 import errno
@@ -10,11 +10,10 @@ import json
 import os
 import re
 import sys
-import zoneinfo
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from importlib import resources
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +25,7 @@ from node.cli.errors import CliError, NotConfirmed
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.compose.project import Project, service_name
+from node.model.cron import system_zone_folders
 from node.state.traffic.domains import parse_domain
 
 _READS = ("open", "os.listdir", "os.scandir")
@@ -55,17 +55,19 @@ def confined_to(folders: Sequence[Path]) -> Iterator[None]:
         is_active = False  # A hook cannot be removed.
 
 
-def _time_zone_folders() -> list[Path]:
-    """Return the folders in which `zoneinfo` looks for the time zone of a schedule."""
-    return [Path(each).resolve() for each in (*zoneinfo.TZPATH, str(resources.files("tzdata")))]
-
-
 def _is_importing() -> bool:
     """Return whether Python is loading one of its modules, which no content of a checkout can choose."""
     frame = inspect.currentframe()
     while frame is not None and not frame.f_code.co_filename.startswith("<frozen importlib"):
         frame = frame.f_back
     return frame is not None
+
+
+def _time_zone_folders() -> list[Path]:
+    """Return the folders from which the time zone of a schedule may be read."""
+    package = find_spec("tzdata")
+    folders = (*system_zone_folders(), *((package and package.submodule_search_locations) or ()))
+    return [Path(each).resolve() for each in folders]
 
 
 def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
