@@ -1,10 +1,11 @@
 """Waits until HAProxy has loaded a change on every host, so that exit code 0 means that the change is in effect."""
 
+import time
 from collections.abc import Collection
 from typing import Any
 
 from node.cli.errors import CliError
-from node.cli.following import PollResult, follow
+from node.cli.following import PROGRESS_DELAY, PollResult, follow
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession
 
@@ -19,14 +20,15 @@ def wait_for_reload(session: ApiSession, balancer_id: str, *, only_routes: bool 
     """
     if not session.settings.wait:
         return
-    wanted_index = 0
+    wanted_index, quiet_until = 0, time.monotonic() + PROGRESS_DELAY
 
     def poll() -> PollResult[list[Json]]:
         nonlocal wanted_index
         status = session.client.get(f"{session.path('lb', balancer_id)}/status")
         wanted_index, configs = wanted_index or status.get("index", 0), status.get("configs", [])
         late = ", ".join(each["hostName"] for each in configs if each["hostUp"] and each["index"] < wanted_index)
-        return PollResult(configs, not late, [clean(f"waiting for HAProxy on {late}")] if late else ())
+        why = clean(f"waiting for HAProxy on {late}")
+        return PollResult(configs, not late, [why] if late and time.monotonic() > quiet_until else (), why)
 
     for each in follow(session, poll, "the reload", "see `node lb ls`"):
         host = clean(each["hostName"])

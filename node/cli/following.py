@@ -21,6 +21,8 @@ POLL_SECONDS = 0.15
 SLOW_POLL_SECONDS = 1.0
 SLOW_AFTER = 10.0
 """Seconds without progress after which polls are SLOW_POLL_SECONDS apart."""
+PROGRESS_DELAY = 2.0
+"""Seconds for which a wait that is usually short prints nothing."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from node.cli.completing import complete_names
 from node.cli.ending import exit_on_signals
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.finding import containers_of
-from node.cli.following import PollResult, follow
+from node.cli.following import PROGRESS_DELAY, PollResult, follow
 from node.cli.inputs import check_name, launch_config, launch_options, read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import REMOVAL_STATES, NamedRow
@@ -30,8 +30,6 @@ from node.cli.session import ApiSession, pass_session
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 
-PROGRESS_DELAY = 2.0
-"""Seconds to wait before printing why a container is not ready."""
 NETWORKS_OF_LABEL = "corral.networks_of"
 ONE_OFF_LABEL = "corral.one_off"
 """The label that marks a one-off container; the value `remove` makes the cluster delete it when it exits.
