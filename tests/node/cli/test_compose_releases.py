@@ -29,6 +29,7 @@ def test_up_fails_if_an_unchanged_service_is_between_two_crashes(compose: Compos
     deploy(compose, "image: a")
     replica, web = served.replica, services(served)["web"]
     (row,) = (each for each in replica.state.containers.values() if each.service_id == web.id)
+    replica.settles = False  # Otherwise a late entry of the audit log would let the fake host end the crashes.
     node = replica.state.hosts[row.host_id or 0].node
     for status, message in (("exited", "web has exited"), ("running", None)):
         seen = Observation(container_id=row.id, seen=replace(row.seen, status=status, starts=5))
