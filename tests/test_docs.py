@@ -1,13 +1,19 @@
 """README and docs name only what exists: files, scripts, commands with their flags, and every dependency."""
 
+import json
 import re
 import shlex
+import subprocess
+import sys
 import tomllib
 from collections.abc import Iterator
+from itertools import takewhile
 from pathlib import Path
 
 import click
 import pytest
+import yaml
+from jsonschema import Draft202012Validator
 
 from node.capabilities.catalog.templates.versions import version_key
 from node.cli.root import cli
@@ -19,13 +25,9 @@ PAGES = [
     ROOT / ".github/CONTRIBUTING.md",
     *sorted((ROOT / "docs").rglob("*.md")),
 ]
-README_ORDER = [
-    "Two machines to a running service",
-    "One node",
-    "Words",
-    "What it guarantees, and what it does not",
-    "Working on it",
-]
+README_ORDER = ["Two hosts to a service", "When to choose something else", "What has never run", "Learn more"]
+FROZEN = {ROOT / "node/state" / name for name in ("rules/configs.py", "tables/pull_tasks.py", "host_removal.py")}
+"""The refusals of these handlers are part of the replicated state; `with_current_advice` changes them in answers."""
 NAMED_FILE = re.compile(r"[A-Za-z0-9_-]+\.(md|py|toml|lock)")
 CITED_DOCUMENT = re.compile(r"(?<![\w./-])\w[\w./-]*\.md\b")
 GENERATED = {"__pycache__", "build", "dist", "node_modules"}
@@ -33,7 +35,7 @@ PROMPT = re.compile(r"(?:h\d)?[#$] ")
 
 
 def name_of(path: Path) -> str:
-    return path.name
+    return str(path.relative_to(ROOT))
 
 
 def spans_of(page: Path) -> list[str]:
@@ -92,7 +94,7 @@ def test_every_document_that_a_file_cites_is_in_the_repository() -> None:
     missing = [
         f"{path.relative_to(ROOT)}: {name}"
         for path in files
-        if path.suffix not in (".png", ".gz")
+        if path.suffix not in (".png", ".gz") and path not in FROZEN
         for name in CITED_DOCUMENT.findall(path.read_text(errors="replace"))
         if not any(document.endswith(f"/{name}") for document in documents)
     ]
@@ -108,12 +110,10 @@ def test_page_names_only_variables_that_something_reads(page: Path) -> None:
 def test_examples_name_no_outdated_image() -> None:
     """Docker refuses the manifests of the oldest tags, and nobody should start with a series that gets no fixes."""
     oldest = {"nginx": "1.30", "postgres": "17", "redis": "7.4", "mariadb": "11.4", "haproxy": "3.2"}
-    # These handlers' texts are part of the replicated state; `with_current_example` changes them in answers.
-    frozen = {ROOT / "node/state/rules/configs.py", ROOT / "node/state/tables/pull_tasks.py"}
     outdated = [
         f"{path.relative_to(ROOT)}: {image}:{tag}"
         for path in (ROOT / "README.md", *files_below(ROOT / "docs"), *files_below(ROOT / "node"))
-        if path not in frozen
+        if path not in FROZEN
         for image, tag in re.findall(rf"\b({'|'.join(oldest)}):(\d+(?:\.\d+)*)", path.read_text(errors="replace"))
         if version_key(tag) < version_key(oldest[image])
     ]
@@ -137,6 +137,9 @@ def what_is_wrong(words: list[str]) -> str | None:
     command: click.Command = cli
     context = click.Context(cli)
     while isinstance(command, click.Group):
+        with_value = {name for each in command.params if not getattr(each, "is_flag", True) for name in each.opts}
+        while words and words[0] in with_value:
+            words = words[2:]
         if not words or words[0].startswith("-"):
             break
         name, words = words[0].rstrip(",.;:"), words[1:]
@@ -144,7 +147,10 @@ def what_is_wrong(words: list[str]) -> str | None:
         if found is None:
             return f"no command {name}"
         command = found
-    unknown = [word for word in words if word.startswith("--") and word.partition("=")[0] not in flags_of(command)]
+    if command.name == "docker":  # The options are Docker's.
+        return None
+    own = takewhile("--".__ne__, words)
+    unknown = [word for word in own if word.startswith("--") and word.partition("=")[0] not in flags_of(command)]
     return f"{command.name} knows no {unknown}" if unknown else None
 
 
@@ -156,6 +162,7 @@ def test_page_names_only_commands_that_exist(page: Path) -> None:
 
 def test_checks_of_commands_notice_what_is_wrong() -> None:
     assert what_is_wrong(["service", "scale", "web/nginx=3", "--no-wait"]) is None
+    assert what_is_wrong(["compose", "-p", "shop", "up", "--wide"]) == "up knows no ['--wide']"
     assert what_is_wrong(["service", "shrink"]) == "no command shrink"
     assert what_is_wrong(["host", "ls", "--wide"]) == "ls knows no ['--wide']"
 
@@ -187,28 +194,50 @@ def words_in_table(page: Path, heading: str) -> set[str]:
     return set(rows[2:])
 
 
-def test_readme_explains_words_as_the_glossary_does() -> None:
-    glossary = words_in_table(ROOT / "docs" / "glossary.md", "# Glossary")
-    assert words_in_table(ROOT / "README.md", "## Words") <= glossary
-
-
 def names_of(requirements: list[str]) -> set[str]:
     return {re.split(r"[<>=!~\[; ]", requirement, maxsplit=1)[0] for requirement in requirements}
 
 
 def test_each_dependency_has_a_written_reason_and_nothing_else_has() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    page = ROOT / "docs" / "dependencies.md"
+    page = ROOT / "docs/internals/dependencies.md"
     assert words_in_table(page, "## At run time") == names_of(project["project"]["dependencies"])
     assert words_in_table(page, "## Development") == names_of(project["dependency-groups"]["dev"])
 
 
 def test_security_page_has_all_checks_and_names_only_tests_that_exist() -> None:
-    text = (ROOT / "docs" / "security.md").read_text()
+    text = (ROOT / "docs/internals/security-checklist.md").read_text()
     rows = [line for line in text.splitlines() if re.match(r"\| \d+ \|", line)]
     assert [int(row.split("|")[1]) for row in rows] == list(range(1, 26))
     written = "\n".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
     assert not [name for name in re.findall(r"`(test_\w+)`", text) if f"def {name}(" not in written]
+
+
+def test_schema_of_x_corral_accepts_the_examples_and_refuses_a_misspelt_key() -> None:
+    schema = json.loads((ROOT / "docs/reference/x-corral.schema.json").read_text())
+    Draft202012Validator.check_schema(schema)
+    blocks = [each for page in PAGES for each in re.findall(r"^```yaml\n(.*?)^```", page.read_text(), re.S | re.M)]
+    files = [path.read_text() for path in (ROOT / "docs/examples").glob("*/compose.yaml")]
+    validator = Draft202012Validator(schema)
+    for text in (each for each in (*blocks, *files) if "x-corral" in each):
+        validator.validate(yaml.load(text, yaml.BaseLoader))
+    assert not validator.is_valid({"services": {"web": {"x-corral": {"domains": [{"alow": ["::1"]}]}}}})
+
+
+def test_reference_has_every_label_that_changes_what_corral_does() -> None:
+    code = "".join(path.read_text() for path in (ROOT / "node").rglob("*.py"))
+    read = set(re.findall(r'^\w+_LABEL = "(corral\.[\w.-]+)"', code, re.MULTILINE))
+    written = "".join((ROOT / "docs" / page).read_text() for page in ("reference/labels.md", "guides/kubernetes.md"))
+    set_by_commands = {"corral.on", "corral.one_off"}
+    assert {label for label in read if f"{label}=" not in written} == set_by_commands
+
+
+@pytest.mark.tier(2)
+def test_site_builds_without_a_dead_link(tmp_path: Path) -> None:
+    config = ROOT / "scripts/doclib/mkdocs.yml"
+    argv = [sys.executable, "-m", "mkdocs", "build", f"--config-file={config}", f"--site-dir={tmp_path}"]
+    built = subprocess.run(argv, capture_output=True, text=True, check=False)
+    assert built.returncode == 0, built.stderr
 
 
 def test_licence_is_the_declared_one() -> None:

@@ -1,4 +1,4 @@
-"""The OAuth redirect flow for browser logins at an external provider (docs/access.md).
+"""The OAuth redirect flow for browser logins at an external provider (docs/guides/access.md).
 
 `/v1/login` redirects to the provider, and `/v1/login/callback` issues the session.  The browser is only ever sent to
 the provider, to `siteUrl`, or to a path of our pages.  On failure an anonymous caller sees only a fixed reason code;

@@ -23,6 +23,7 @@ from node.api.calls.call import (
 from node.api.calls.catching_up import CatchUp
 from node.api.calls.context import Scope, caller_of, role_of, scope_of, session_cookie, unauthorized, urls_of
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
+from node.api.calls.refusals import with_current_advice
 from node.api.calls.times import format_time
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
 from node.api.definitions.definition import Definition, Effect, Role
@@ -59,7 +60,6 @@ from node.http.server.websocket import SocketServer
 from node.installation import wheels
 from node.membership.join_script import script
 from node.model import RefusedError, host_of_node
-from node.model.images import with_current_example
 from node.ports import Unavailable
 
 READ_TIMEOUT = 5.0
@@ -158,7 +158,7 @@ class Api:
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
-            response = ApiError(refused.code, with_current_example(str(refused)), field=refused.field).response()
+            response = ApiError(refused.code, with_current_advice(str(refused)), field=refused.field).response()
         except Unavailable as missing:
             response = unavailable_error(missing).response()
         if exchange.audited is not None:

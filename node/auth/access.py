@@ -1,7 +1,7 @@
 """Authenticates a caller from its credentials and the replicated state.
 
 Pure.  Decides nothing about single resources: the API finds those within what the caller may see.  The kinds of
-credentials are in docs/api.md, "Authentication".
+credentials are in docs/reference/api.md, "Authentication".
 """
 
 import base64

@@ -34,5 +34,5 @@ def find_movable_volume(session: ApiSession, text: str) -> Json:
     row = pick([each for each in list_volumes(session) if not each.row.get("copy")], text, "volume", session.where).row
     if row["externalId"] is None:
         why = "other programs may use a folder of a host" if row["isHostPath"] else "nothing was written to it"
-        raise CliError(f"{clean(text)} cannot move", why, "see Moving a volume in docs/recovery.md")
+        raise CliError(f"{clean(text)} cannot move", why, "see Moving a volume in docs/guides/hosts.md")
     return row

@@ -1,1 +1,1 @@
-"""Converts compose files to services and back.  Pure: callers supply files and variables.  See docs/compose.md."""
+"""Converts compose files to services and back.  Pure: callers supply files and variables.  See reference/compose.md."""

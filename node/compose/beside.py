@@ -1,4 +1,4 @@
-"""Plans how a compose project's relative bind mounts (`./conf`) reach the cluster's hosts (docs/projects.md).
+"""Plans how a compose project's relative bind mounts (`./conf`) reach the cluster's hosts (docs/guides/deploying.md).
 
 A path is identified by its stack and its place in the project, never by the checkout. If a container may write to it,
 it is a *volume* of the stack; otherwise each container gets a read-only *copy*. In both cases a secret carries the

@@ -1,7 +1,7 @@
 """Interpreter for Go templates in catalog compose files: `if`, `range`, `with`, variables and pipelines.
 
-It follows Go's package text/template; see docs/catalog.md.  A template is untrusted code: its steps, depth and output
-are bounded, and it sees only the values that it is given.
+It follows Go's package text/template; see docs/reference/templates.md.  A template is untrusted code: its steps, depth
+and output are bounded, and it sees only the values that it is given.
 """
 
 import json
@@ -200,7 +200,8 @@ def _pipeline(tokens: Iterator[str], depth: int, closer: str) -> list[list[_Term
         elif token in FUNCTIONS or re.fullmatch(r'true|false|-?[0-9]{1,18}|["`.$].*', token, re.DOTALL):
             commands[-1].append(token)
         else:
-            raise ValueError(f"{token[:40]} is not supported{suggest(token, FUNCTIONS) or ': see docs/catalog.md'}")
+            advice = suggest(token, FUNCTIONS) or ": see docs/reference/templates.md"
+            raise ValueError(f"{token[:40]} is not supported{advice}")
     if token[:1] != closer or not all(commands):
         raise ValueError("expected a value" if token[:1] == closer else "the parentheses do not match")
     return [["index", commands, f"`{token[2:]}`"]] if token[2:] else commands

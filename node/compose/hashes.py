@@ -1,4 +1,4 @@
-"""Computes the config hashes by which rancher-compose 0.7 detects unchanged services (docs/compose.md).
+"""Computes the config hashes by which rancher-compose 0.7 detects unchanged services (docs/reference/compose.md).
 
 The hashes are stored only for rancher-compose; Corral itself compares field by field. rancher-compose hashes its Go
 structs under their YAML names: keys are sorted, a zero byte follows every key and value, and empty values are omitted.

@@ -1,4 +1,4 @@
-"""The table of all compose keys, and how each is supported.  The table in docs/compose.md is generated from it.
+"""The table of all compose keys, and how each is supported.  The table in reference/compose.md is generated from it.
 
 Parsers access mappings only through `read_keys`, so no key is dropped silently.
 """
@@ -66,7 +66,7 @@ _SERVICE = {
     **_honoured("x-hostname-alias", "`false` keeps `hostname` out of DNS"),
     **_honoured("external_links", "`STACK/SERVICE[:ALIAS]`"),
     **_translated("container_name", "a name in DNS; containers are called `STACK_SERVICE_NUMBER`"),
-    **_translated("networks", "firewall rules, if the stack is isolated: docs/security.md"),
+    **_translated("networks", "firewall rules, if the stack is isolated: docs/concepts/networking.md"),
     **_translated("network_mode net", "`service:NAME` and `container:NAME` make one service a sidekick of the other"),
     **_translated("volumes_from", "one service becomes a sidekick of the other"),
     **_translated("restart", "containers start again unless a file of version 2 or later says `no` or `on-failure`"),
@@ -74,14 +74,14 @@ _SERVICE = {
         "pull_policy",
         "`always` pulls for each new container; `build` builds at each `up`; otherwise hosts pull what they lack",
     ),
-    **_honoured("build dockerfile", "by `node compose`, not through the API: docs/projects.md"),
+    **_honoured("build dockerfile", "by `node compose`, not through the API: docs/guides/deploying.md"),
     **_ignored("mac_address", "each container gets its own"),
     **_ignored("attach develop", "it is for development on one machine"),
     **_ignored("annotations", "use `labels`"),
     **_ignored("blkio_config cpu_rt_period cpu_rt_runtime cgroup", "the defaults of each host's Docker apply"),
     **_ignored("cpu_count cpu_percent credential_spec isolation", "it is for Windows"),
     **_refused("post_start pre_stop", "put the command into the entrypoint"),
-    **_honoured("gpus", "on hosts that have such cards: docs/projects.md"),
+    **_honoured("gpus", "on hosts that have such cards: docs/guides/deploying.md"),
     **_refused("use_api_socket", "mount /var/run/docker.sock in `volumes`"),
     **_refused("models provider", _NO_MODELS),
     **_RANCHER_KEYS,
@@ -90,12 +90,12 @@ _SERVICE = {
 KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "file": {
         **_honoured("version name include services volumes networks secrets configs"),
-        **_translated(".catalog catalog", "the files are a template: docs/catalog.md"),
+        **_translated(".catalog catalog", "the files are a template: docs/reference/templates.md"),
         **_honoured("x-corral", "what only Corral has"),
         **_refused("models", _NO_MODELS),
     },
     "x-corral": {
-        **_honoured("on", "the host of all services: docs/projects.md"),
+        **_honoured("on", "the host of all services: docs/guides/from-compose.md"),
         **_honoured("isolated", "closes the stack to others; the default for a new stack if the file has `networks`"),
         **_honoured("copy data", "relative paths that are read-only copies, or volumes that are filled only once"),
     },
@@ -104,14 +104,14 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "service.x-corral": {
         **_honoured("domains", "each `NAME[:PORT][/PATH]`, or a mapping with options"),
         **_honoured("secrets", "secrets for which `$${secret:NAME}` stands too, also in the files that it mounts"),
-        **_honoured("backup", "a schedule for its volumes: docs/recovery.md"),
-        **_honoured("schedule timezone timeout", "a scheduled job, and the time limit of a run: docs/services.md"),
+        **_honoured("backup", "a schedule for its volumes: docs/guides/backups.md"),
+        **_honoured("schedule timezone timeout", "a scheduled job, and the time limit of a run: docs/guides/jobs.md"),
     },
     "service.x-corral.domains": {
         **_honoured("domain", "`NAME[:PORT][/PATH]`"),
         **_honoured(
             "plain_http allow basic_auth rate_limit redirect strip_prefix log_requests certificate",
-            "see docs/traffic.md",
+            "see docs/guides/domains.md",
         ),
     },
     "service.x-corral.backup": _honoured("every keep mode command", "applied by every `up`, without a restart"),
@@ -269,7 +269,7 @@ def read_keys(value: Value | None, section: str) -> dict[str, Value]:
     for name, entry in (value.entries() if value is not None and value.is_mapping() else {}).items():
         key = keys.get(name)
         if key is None and not name.startswith("x-"):
-            advice = suggest(name, keys) or ": docs/compose.md lists all keys"
+            advice = suggest(name, keys) or ": docs/reference/compose.md lists all keys"
             entry.tolerate(entry.key_error(f"unknown key {name[:60]!r} in {section}{advice}"))
         if key is None or entry.content is None:
             continue

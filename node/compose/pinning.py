@@ -1,4 +1,4 @@
-"""Pins all services of a compose project to one host (docs/projects.md).
+"""Pins all services of a compose project to one host (docs/guides/deploying.md).
 
 Each service gets a scheduling rule: a label that constrains it to the host of that name.
 """

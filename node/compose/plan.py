@@ -345,7 +345,7 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
 
 
 def _differences_from_compose(planned: PlanEntry, new: ServiceConfig, running: RunningService | None) -> Iterator[str]:
-    """Yield a note for each difference in the table of docs/compose.md that these steps bring about."""
+    """Yield a note for each difference in the table of docs/reference/compose.md that these steps bring about."""
     if new.has_vip and new.scale > 1 and (running is None or running.service.config.scale <= 1):
         yield f"unlike in Docker Compose, its name has one address for all replicas: tasks.{new.name} lists them"
     if planned.changes_networks and "upgrade" not in planned.steps:

@@ -1,4 +1,4 @@
-"""Parses the questions of a catalog template, and validates a user's answers (docs/catalog.md).
+"""Parses the questions of a catalog template, and validates a user's answers (docs/reference/templates.md).
 
 A template is a set of compose files whose `.catalog` section declares input parameters, called questions. The section
 is cut out of its file by lines, as Rancher does, because the rest may be a Go template and not valid YAML yet.

@@ -230,7 +230,7 @@ def check_level_supported(level: int) -> None:
         # `node upgrade` shows only the first 300 characters of the log line.
         raise OldDataError(
             f"the log begins at feature level {level}, which this release cannot replay: start release 0.4 once with "
-            f'{SNAPSHOT_VARIABLE}=1 on each host; see "Clusters created with 0.3" in docs/operations.md'
+            f'{SNAPSHOT_VARIABLE}=1 on each host; see "Clusters created with 0.3" in docs/guides/upgrading.md'
         )
 
 

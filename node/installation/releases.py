@@ -110,7 +110,7 @@ def _create_venv(release: Path, wheel: Path, dependencies: Path | None) -> None:
     pip = (python, "-I", "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", wheel)
     links = [f"--find-links={each}" for each in (wheel.parent, dependencies) if each is not None]
     if _run(wheel.parent, *pip, *links, "--no-index") and (why := _run(wheel.parent, *pip, *links)):
-        try_ = 'let this host reach a package index, or see "Hosts without a package index" in docs/operations.md'
+        try_ = 'let this host reach a package index, or see "Hosts without a package index" in docs/guides/upgrading.md'
         raise InstallError(f"pip could not install Corral with what it needs: {why}", try_)
     if why := _run(wheel.parent, python, "-I", "-m", "node", "--version"):
         raise InstallError(f"this release does not run on this host: {why}", "another release, or another Python")

@@ -1,4 +1,4 @@
-"""Machines that the cluster has asked a cloud provider for (docs/clouds.md)."""
+"""Machines that the cluster has asked a cloud provider for (docs/guides/clouds.md)."""
 
 from typing import ClassVar, Literal
 

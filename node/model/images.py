@@ -27,15 +27,6 @@ _OFFICIAL_DOCKER_IMAGE = re.compile(r"docker:(?:[0-9]+|cli|dind|git|latest|rc|st
 """The official image `docker` with one of its tags."""
 
 
-def with_current_example(message: str) -> str:
-    """Return the error `message` with the outdated tag of its example image replaced by a current one.
-
-    Current Docker cannot pull the old example. The command handlers cannot change their text themselves: refusals are
-    stored in the replicated state, and must be the same in all releases.
-    """
-    return re.sub(r"(such as (?:docker:)?nginx):1\.8-", r"\1:1.30-", message)
-
-
 def image_from_user_input(text: str) -> str:
     """Strip the API's `docker:` prefix from an image name, unless it names the official image `docker`.
 

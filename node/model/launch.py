@@ -93,7 +93,7 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
 class LaunchConfig(
     msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, rename="camel", omit_defaults=True
 ):
-    """How to run a container: the v1 API's launchConfig (docs/api.md), names as there."""
+    """How to run a container: the v1 API's launchConfig (docs/reference/api-types.md), names as there."""
 
     image_uuid: str
     """`docker:<image>`."""

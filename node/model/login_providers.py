@@ -1,4 +1,4 @@
-"""Rows of the login provider, and of the accounts that come from one (docs/access.md)."""
+"""Rows of the login provider, and of the accounts that come from one (docs/guides/access.md)."""
 
 from typing import ClassVar, Literal
 

@@ -1,4 +1,4 @@
-"""Derives a container's API state (docs/processes.md) and its condition, a one-word health summary.  Pure."""
+"""Derives a container's API state (docs/reference/processes.md) and its condition, a one-word health summary.  Pure."""
 
 from collections.abc import Collection
 from typing import Literal, get_args

@@ -5,7 +5,8 @@ keys cannot become root. They are *confined* unless an administrator has allowed
 key for one stack is always confined.
 
 The rule judges the rows that a command has written, whatever the command is, and refuses types of rows that it does not
-know. node.api.resources.privileged covers the operations that write no rows. See docs/security.md, "Host privileges".
+know. node.api.resources.privileged covers the operations that write no rows. See docs/concepts/security.md, "Host
+privileges".
 """
 
 from collections.abc import Iterable

@@ -4,7 +4,7 @@ This covers privileged containers and all that can *influence* them, such as a v
 also covers load balancers, which hold private keys, with their images, volumes, secrets and certificates, but not their
 targets and stacks. `InfluenceGraph` records what influences what, and `Protection` is the resulting read-only set.
 `Protection.check` validates the rows that any command has written, and refuses unknown row types. Pure. See
-docs/security.md, "Restricted members", for the remaining risks.
+docs/concepts/security.md, "Restricted members", for the remaining risks.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,6 +1,6 @@
 """The state machine of a service: its states and transitions, for commands, planners and the API.
 
-The names are those of the v1 API. docs/processes.md also draws the states that are not built yet.
+The names are those of the v1 API. docs/reference/processes.md also draws the states that are not built yet.
 
 Clients request actions. Planners, the leader's reconcilers, do the work and then set the resulting state.
 """

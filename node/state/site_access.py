@@ -1,4 +1,4 @@
-"""Site access: whether an account from an external login provider may use the cluster (docs/access.md).
+"""Site access: whether an account from an external login provider may use the cluster (docs/guides/access.md).
 
 Also looks up the active provider, external accounts and their memberships in environments.
 

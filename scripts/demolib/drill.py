@@ -30,7 +30,7 @@ def lose_the_majority(stage: Stage) -> None:
 
 
 def recover(stage: Stage) -> None:
-    """The commands of docs/recovery.md, while a container watches another."""
+    """The commands of docs/guides/recovery.md, while a container watches another."""
     cluster, target = _cluster(stage), stage.notes["target"]
     stage.until("gossip has given both up", lambda: cluster.node(LEFT, "recover", "--dry-run", check=False) or None)
     stage.say(f"from here on {WITNESS} looks up and pings {target} again and again")

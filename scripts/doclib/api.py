@@ -1,4 +1,4 @@
-"""docs/api.md: the prose of api.template.md, and every type as its definition has it."""
+"""The pages of the API: the prose of api.template.md, and every type as its definition has it."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -11,24 +11,55 @@ from scripts.doclib.clients import render_clients
 TEMPLATE = Path(__file__).with_name("api.template.md")
 COMMON = common_fields(())
 METHODS = {"c": "POST", "r": "GET", "u": "PUT", "d": "DELETE"}
+TYPES_PAGE = """# API types
+
+<!-- Written by scripts/docs from node/api/definitions/. -->
+
+| type | methods | actions |
+|---|---|---|
+{summary}
+
+## Resources
+
+Most types also have `accountId`, `created`, `description`, `id`, `kind`, `name`, `removed`, `state`, `transitioning`,
+`transitioningMessage`, `transitioningProgress` and `uuid`. Flags: c can be set on creation, u can be changed with PUT,
+N can be null, R required, U unique. Each action is offered in the states named with it.
+
+{types}
+## Types inside of others
+
+{parts}
+## Types that are always empty
+
+Clients of Rancher expect these types, so they exist, but their lists are empty. A POST gets 405 with the reason.
+
+| type | why |
+|---|---|
+{unsupported}
+"""
 
 
 def render_api() -> str:
-    """Return the whole page."""
+    """Return the page on how to use the API."""
+    return TEMPLATE.read_text().replace("{{clients}}", render_clients())
+
+
+def render_api_types() -> str:
+    """Return the page of all types."""
     listed = [one for one in DEFINITIONS if (one.rows is not None and one.later is None) or one.find is not None]
     unsupported = [one for one in DEFINITIONS if one.rows is not None and one not in listed]
     parts = [one for one in DEFINITIONS if one not in listed and one not in unsupported]
-    text = TEMPLATE.read_text()
-    text = text.replace("{{summary}}", "\n".join(_summary(one) for one in listed))
-    text = text.replace("{{clients}}", render_clients())
-    text = text.replace("{{unsupported}}", "\n".join(f"| `{one.id}` | {one.later or ''} |" for one in unsupported))
-    text = text.replace("{{types}}", "\n".join(_type(one) for one in listed))
-    return text.replace("{{parts}}", "\n".join(_type(one) for one in parts))
+    return TYPES_PAGE.format(
+        summary="\n".join(_summary(one) for one in listed),
+        unsupported="\n".join(f"| `{one.id}` | {one.later or ''} |" for one in unsupported),
+        types="\n".join(_type(one) for one in listed),
+        parts="\n".join(_type(one) for one in parts),
+    )
 
 
 def _summary(definition: Definition) -> str:
     actions = ", ".join(sorted(action.name for action in definition.actions if action.later is None))
-    return f"| `{definition.id}` | {_rights(definition)} | {actions} |"
+    return f"| [`{definition.id}`](#{definition.id.lower()}) | {_rights(definition)} | {actions} |"
 
 
 def _rights(definition: Definition) -> str:

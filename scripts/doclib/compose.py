@@ -1,4 +1,4 @@
-"""docs/compose.md: its text, and the table of keys that the reader itself goes by."""
+"""docs/reference/compose.md: its text, and the table of keys that the reader itself goes by."""
 
 from collections import defaultdict
 from pathlib import Path

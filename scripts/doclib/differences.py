@@ -1,4 +1,4 @@
-"""docs/schema-differences.md: where the generated schemas differ from the captured ones of Rancher 1.0, and why."""
+"""schema-differences.md: where the generated schemas differ from the captured ones of Rancher 1.0, and why."""
 
 from node.api.definitions import BY_ID
 from tests.node.api.differences import CAPTURED, DIFFERENCES

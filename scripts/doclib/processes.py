@@ -1,4 +1,4 @@
-"""docs/processes.md: the state machines of node.api.derived.processes as tables and drawings."""
+"""docs/reference/processes.md: the state machines of node.api.derived.processes as tables and drawings."""
 
 from node.api.derived.processes import PROCESSES, Process
 

@@ -23,7 +23,7 @@ class Example:
     """Further top-level keys."""
     files: Mapping[str, str] = field(default_factory=dict)
     differs: str = ""
-    """The known difference, in the words of the first column of the table in docs/compose.md."""
+    """The known difference, in the words of the first column of the table in docs/reference/compose.md."""
 
 
 NGINX = """events {}

@@ -133,7 +133,7 @@ def test_containers_see_what_they_see_under_docker_compose(
     example, (theirs, ours) = EXAMPLES[name], (each.result() for each in runs[name])
     assert any(example.shows in view for found in theirs.values() for view in found), theirs
     if example.differs:
-        assert f"| {example.differs} |" in (Path(__file__).parents[2] / "docs/compose.md").read_text()
+        assert f"| {example.differs} |" in (Path(__file__).parents[2] / "docs/reference/compose.md").read_text()
         # The mark is added only now, so that it excuses neither a failed command nor a broken probe.
         request.applymarker(pytest.mark.xfail(reason=example.differs, strict=True))
     assert ours == theirs, "\n".join(unified_diff(lines_of(theirs), lines_of(ours), "Compose", "Corral", n=0))

@@ -1,4 +1,4 @@
-"""The drills of docs/recovery.md for a lost majority: voters lose their power, and the other hosts go on."""
+"""The drills of docs/guides/recovery.md for a lost majority: voters lose their power, and the other hosts go on."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +12,7 @@ from tests.labs import own_lab
 pytestmark = pytest.mark.tier(4)
 
 HOSTS = ("h1", "h2", "h3", "h4")
-RUNBOOK = Path(__file__).parents[2] / "docs" / "recovery.md"
+RUNBOOK = Path(__file__).parents[2] / "docs/guides/recovery.md"
 PINGS = "until [ -e /enough ]; do printf 'PING\\r\\n'; sleep 0.1; done | nc cache 6379 > /pongs; touch /ended"
 
 

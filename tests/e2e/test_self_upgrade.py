@@ -216,7 +216,7 @@ def test_previous_release_is_upgraded_to_this_one_without_a_package_index(tmp_pa
         assert (stopped.returncode, "No matching distribution found" in stopped.stderr) == (1, True), stopped.stderr
         assert installed.versions() == {"0.4.0"}
 
-        # The steps of "Hosts without a package index" in docs/operations.md.
+        # The steps of "Hosts without a package index" in docs/guides/upgrading.md.
         installed.each_host(f"cp -r {libraries} /var/lib/corral-wheels")
         installed.each_host(
             f"{PLACE}/current/bin/python -m pip config --global set global.find-links /var/lib/corral-wheels"

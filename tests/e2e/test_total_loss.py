@@ -1,4 +1,4 @@
-"""The drill of docs/recovery.md: all hosts are gone, and new ones get the state and a database from the backups."""
+"""The drill of guides/recovery.md: all hosts are gone, and new ones get the state and a database from the backups."""
 
 import re
 from pathlib import Path
@@ -11,7 +11,7 @@ from tests.labs import own_lab
 
 pytestmark = pytest.mark.tier(4)
 
-RUNBOOK = Path(__file__).parents[2] / "docs" / "recovery.md"
+GUIDES = Path(__file__).parents[2] / "docs/guides"
 BOX, PASSWORD = "shop_db_1", "of the repository"
 REDIS = ("redis:alpine", "--", "redis-server", "--dir", "/data", "--save", "")
 ASKING = re.compile(r"node (backup restore|backup resume|volume rescue) (?!.*--dry-run)")
@@ -32,7 +32,8 @@ class Operator:
 
     def follow(self, host: str, start: str) -> None:
         """Run the block whose first command starts so, and say yes to each question."""
-        blocks = [block.partition("\n")[2] for block in RUNBOOK.read_text().split("```")[1::2]]
+        runbook = "".join((GUIDES / f"{name}.md").read_text() for name in ("backups", "dead-host", "recovery"))
+        blocks = [block.partition("\n")[2] for block in runbook.split("```")[1::2]]
         [block] = [each for each in blocks if each.startswith(start)]
         for written in block.splitlines():
             line = " ".join(self.words.get(word, word) for word in written.partition("#")[0].split())

@@ -1,4 +1,4 @@
-"""Stand-ins for DigitalOcean, Hetzner and Azure on loopback, written from their API descriptions (docs/clouds.md).
+"""Stand-ins for DigitalOcean, Hetzner and Azure on loopback, written from their API descriptions (guides/clouds.md).
 
 They know the requests of our drivers, keep what is made, and give lists in pages of one.
 """

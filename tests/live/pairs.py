@@ -1,4 +1,4 @@
-"""A lab host and a virtual machine that joins it.  The user data is the example of docs/operations.md."""
+"""A lab host and a virtual machine that joins it.  The user data is the example of docs/guides/install.md."""
 
 import re
 import subprocess
@@ -26,7 +26,8 @@ class Pair:
     vm: Vm
 
     def boot_and_join(self, disk: Path, more: str = "", *, uefi: bool = False) -> None:
-        example = re.findall(r"```\n(#cloud-config\n.*?)```", (REPO / "docs/operations.md").read_text(), re.DOTALL)[0]
+        guide = (REPO / "docs/guides/install.md").read_text()
+        example = re.findall(r"```yaml\n(#cloud-config\n.*?)```", guide, re.DOTALL)[0]
         token = self.cluster.node("h1", "token", "create", "--uses", "1", "--quiet").strip()
         user_data = example.replace("ssh-ed25519 AAAA…", self.vm.prepare()).replace("corral1_…", token)
         self.vm.boot(disk, user_data.replace("//h1:", f"//{self.cluster.lab.address('h1')}:") + more, uefi=uefi)

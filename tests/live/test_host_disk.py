@@ -1,6 +1,6 @@
 """The host disk under QEMU, beside a lab host: boot loader, cloud-init, systemd, the kernel's WireGuard, firewalld.
 
-Each test builds a disk and boots it, which takes minutes.  The user data is the example of docs/operations.md.
+Each test builds a disk and boots it, which takes minutes.  The user data is the example of docs/guides/install.md.
 """
 
 import re

@@ -430,7 +430,7 @@ class EntryStory:
             hosts = (row for row in council.state.hosts.values() if row.removed is None)
             resting = {row.node for row in hosts if f"1a{row.environment_id}" in self.check.ended}
             voters, learners = set(council.config.voters), set(council.config.learners)
-            # The only voter keeps its vote, so that a cluster of two depends on its first host: docs/operations.md.
+            # The only voter keeps its vote, so that a cluster of two depends on its first host: concepts/cluster.md.
             return len(voters) == 1 or not (resting & voters and learners - resting)
 
         await self._until(active_ones_vote, "hosts of an inactive environment vote though others could")

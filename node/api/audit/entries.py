@@ -1,4 +1,4 @@
-"""Makes audit log entries from requests: who did what, from where, and with which result (docs/api.md).
+"""Makes audit log entries from requests: who did what, from where, and with which result (docs/reference/api.md).
 
 Pure.  Entries are made for changes that took effect or may have (5xx), and for requests that were refused for missing
 rights or credentials; not for reads and invalid requests.  Input of unknown callers is not kept.

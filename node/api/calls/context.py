@@ -1,7 +1,7 @@
 """Determines the caller, environment, role and base URL of an API request.
 
-An environment (`project` in the API) is an isolated set of hosts and stacks.  Rules: docs/api.md, "Authentication" and
-"Roles".
+An environment (`project` in the API) is an isolated set of hosts and stacks.  Rules: docs/reference/api.md,
+"Authentication" and "Roles".
 """
 
 import re

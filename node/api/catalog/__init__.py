@@ -1,1 +1,1 @@
-"""`/v1-catalog`: the templates of all sources, as Rancher's clients read them (docs/catalog.md, "The API")."""
+"""`/v1-catalog`: the templates of all sources, as Rancher's clients read them (reference/api.md, "Other endpoints")."""

@@ -1,4 +1,4 @@
-"""The API resources `machine` and `cloudProvider`, with which administrators provision hosts (docs/clouds.md).
+"""The API resources `machine` and `cloudProvider`, with which administrators provision hosts (docs/guides/clouds.md).
 
 Cloud credentials ("keys") are tested before they are stored: with wrong ones a machine could never be removed.
 """

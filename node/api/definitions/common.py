@@ -1,6 +1,7 @@
 """Fields, states and helper functions shared by the API's resource definitions.
 
-Lists of states contain all states of a state machine in docs/processes.md, so that clients find every name they know.
+Lists of states contain all states of a state machine in docs/reference/processes.md, so that clients find every name
+they know.
 
 A row is the record behind one resource, usually from a table of the cluster state.
 """

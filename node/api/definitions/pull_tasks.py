@@ -1,6 +1,6 @@
 """The API resource `pullTask`, which pre-pulls an image on hosts.
 
-It serves `rancher-compose pull` and `up --pull` (docs/api.md, "Clients of Rancher").
+It serves `rancher-compose pull` and `up --pull` (docs/reference/api.md, "Clients of Rancher").
 """
 
 from node.api.calls.call import Call

@@ -1,4 +1,4 @@
-"""Derives the permissions of each role on an API resource type (docs/api.md, "Roles").
+"""Derives the permissions of each role on an API resource type (docs/reference/api.md, "Roles").
 
 A definition's `acl` lists the permissions of `admin` and of `project`, the base role inside an environment.  It lists
 `user` (a user outside of environments) only to allow more than reading, and `owner` only to allow more than a member

@@ -169,7 +169,7 @@ SECRET_MOUNT = Definition(
                 "how the secret is delivered: a `file` or `folder` is mounted read-only; a `seed` is unpacked at "
                 "`target` on the host if nothing is there.  For `folder` and `seed`, the secret is an archive.  "
                 "A `project-file` or `project-folder` updates the named volume at `target`, or is a read-only copy "
-                "(docs/projects.md)"
+                "(docs/guides/deploying.md)"
             ),
         ),
         "mode": define(

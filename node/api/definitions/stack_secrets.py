@@ -1,7 +1,7 @@
 """Validates the answers to a catalog template's questions, and stores passwords and inline configs as secrets.
 
 The secrets are part of the stack's own command, so a refused request or a dry run stores none.  No error message quotes
-an answer.  docs/catalog.md, "Passwords among the answers", has the rules.
+an answer.  docs/guides/catalog.md, "Passwords among the answers", has the rules.
 """
 
 import hashlib

@@ -1,7 +1,7 @@
 """API actions and links that grant access to websockets: exec, stats, and a host's Docker (for logs, see logs.py).
 
 Nothing is stored.  They return a ticket, a signed token whose claims say what it gives access to; some claims are for
-Rancher's clients, others for our own websocket handlers (docs/api.md, "Logs, exec, stats and Docker").
+Rancher's clients, others for our own websocket handlers (docs/reference/api.md, "Logs, exec, stats and Docker").
 """
 
 from collections.abc import Callable, Mapping

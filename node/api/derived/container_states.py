@@ -1,4 +1,4 @@
-"""The message that the API shows beside a container's state (docs/processes.md)."""
+"""The message that the API shows beside a container's state (docs/reference/processes.md)."""
 
 from collections.abc import Mapping
 

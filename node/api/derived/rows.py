@@ -2,7 +2,7 @@
 
 Their ids are the same on all nodes and stable, since they derive from the owner's id or from a hash of the identity.
 Times are epoch milliseconds.  Slow functions are generators that yield None now and then (a "pause"), so that the
-caller can let other tasks run.  There is no I/O; docs/api.md, "Every type", lists the fields.
+caller can let other tasks run.  There is no I/O; docs/reference/api-types.md lists the fields.
 """
 
 import hashlib

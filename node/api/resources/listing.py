@@ -1,4 +1,4 @@
-"""Filtering, sorting and pagination of API collections (docs/api.md, "Types").
+"""Filtering, sorting and pagination of API collections (docs/reference/api.md, "Types").
 
 A *row* is a stored record, which the `Definition` of its API type renders as a resource. `call` is the request's
 context, and `self_url` is the collection's URL without a query.

@@ -2,7 +2,7 @@
 
 Kubernetes authorizes requests itself, by the caller's role, which is passed in X-Remote-Group. Docker has no
 authorization, so requests to Swarm are authorized here. Pure; node.api.sockets.orchestrator_proxy moves the bytes.
-Rules: docs/orchestration.md.
+Rules: docs/guides/kubernetes.md.
 """
 
 import base64

@@ -1,7 +1,7 @@
 """Routing of the API's websockets: maps the name in a URL path to a handler and its kind of authentication.
 
 A route takes either the usual API credentials or a *ticket*: a short-lived JWT in the query, which the client has
-requested from the API (docs/api.md, "Logs, exec, stats and Docker").
+requested from the API (docs/reference/api.md, "Logs, exec, stats and Docker").
 """
 
 import re

@@ -1,9 +1,9 @@
 """The websockets for logs, exec, stats, images and Docker's socket, which connect a client to the right host.
 
 Each needs a *ticket*, a short-lived JWT. The API checked permissions when it issued the ticket; only those that may
-have changed since are checked again. The format is in docs/api.md. With `?control=true`, an exec socket also tags
-output with its stream (`01 BASE64`), accepts `:resize COLUMNS ROWS` and `:eof`, and sends `:exit CODE` at the end; no
-base64 begins with a colon.
+have changed since are checked again. The format is in docs/reference/api.md. With `?control=true`, an exec socket also
+tags output with its stream (`01 BASE64`), accepts `:resize COLUMNS ROWS` and `:eof`, and sends `:exit CODE` at the end;
+no base64 begins with a colon.
 """
 
 import base64

@@ -1,4 +1,4 @@
-"""`GET /v1/subscribe`: sends changes to the UI, the CLI and other clients (docs/api.md, "Following changes").
+"""`GET /v1/subscribe`: sends changes to the UI, the CLI and other clients (docs/reference/api.md, "Following changes").
 
 `eventNames` may be given several times, contain commas, and end with filters after a semicolon, which are ignored.
 Event names other than `resource.change` belong to the inner workings of Rancher: they are accepted, but there are no

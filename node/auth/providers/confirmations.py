@@ -1,6 +1,7 @@
 """Periodic revalidation of external accounts: the leader checks each with the login provider, and records changes.
 
-If the provider fails, nothing is written, and the account's access expires at `confirmed_until` (docs/access.md).
+If the provider fails, nothing is written, and the account's access expires at `confirmed_until`
+(docs/guides/access.md).
 """
 
 import logging

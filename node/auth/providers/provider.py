@@ -1,4 +1,4 @@
-"""The interface of external login providers (docs/access.md).
+"""The interface of external login providers (docs/guides/access.md).
 
 Every call blocks, has its own timeout, and runs in a thread. A provider keeps no login state between calls, so a login
 may start on one host and finish on another. It knows nothing of Corral's accounts or the cluster state.

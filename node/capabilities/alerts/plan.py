@@ -1,7 +1,7 @@
 """Alert planner: notifies each receiver once when a problem has lasted, and once more when it is resolved. Pure.
 
 Reported problems are stored in the receiver's row (`told`), so a new leader repeats nothing. Their durations are only
-in the leader's `ProblemTracker`, so a new leader waits for the whole delay again. See docs/monitoring.md.
+in the leader's `ProblemTracker`, so a new leader waits for the whole delay again. See docs/guides/monitoring.md.
 
 A *receiver* (`row`) is a webhook or mailbox. The *delay* is how long a problem must last, or be gone, before that is
 reported. A *group* is a problem followed by those that it causes. `delay` is in ms, and times are in ms since the

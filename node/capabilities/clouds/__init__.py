@@ -1,1 +1,1 @@
-"""Machines at cloud providers: one driver for each (docs/clouds.md)."""
+"""Machines at cloud providers: one driver for each (docs/guides/clouds.md)."""

@@ -1,4 +1,4 @@
-"""The interface of cloud drivers, and the settings of each provider (docs/clouds.md).
+"""The interface of cloud drivers, and the settings of each provider (docs/guides/clouds.md).
 
 Every call blocks, with a timeout per request, and runs in a thread. A driver is built as `Driver(settings)` and is
 stateless: every resource that it creates carries the machine's uuid, so that another host can find it.

@@ -1,7 +1,8 @@
 """Access check for foreign volumes: named volumes that this cluster has not created.
 
 Such a volume may hold the programs or keys of a privileged container outside Corral. The check never asks which
-containers mount it, since an attacker could wait until they are recreated. See docs/security.md, "Foreign volumes".
+containers mount it, since an attacker could wait until they are recreated. See docs/concepts/security.md, "Foreign
+volumes".
 """
 
 from collections.abc import Iterable

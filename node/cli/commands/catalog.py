@@ -1,6 +1,6 @@
 """`catalog`: manage template sources (git repositories), and launch and upgrade stacks from their templates.
 
-Templates are untrusted input, so their text is sanitized before it is printed. See docs/catalog.md.
+Templates are untrusted input, so their text is sanitized before it is printed. See docs/guides/catalog.md.
 """
 
 import shlex

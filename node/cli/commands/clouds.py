@@ -1,4 +1,4 @@
-"""`host create`, `host offers`, `host keys`: provision hosts at cloud providers (docs/clouds.md).
+"""`host create`, `host offers`, `host keys`: provision hosts at cloud providers (docs/guides/clouds.md).
 
 A machine is Corral's record of a cloud instance, which becomes a host once it has joined the cluster. A driver is the
 code for one provider, and "keys" are the credentials for the provider's API.
@@ -65,7 +65,7 @@ def _provider_fields(session: ApiSession, driver: str, pairs: Sequence[str]) -> 
     fields = session.client.get(f"/v1/schemas/{driver}config")["resourceFields"]
     for name in config:
         if name not in fields:
-            raise click.UsageError(f"{driver} has no setting {name}; docs/clouds.md lists them")
+            raise click.UsageError(f"{driver} has no setting {name}; docs/reference/api-types.md lists them")
         if fields[name]["type"] == "password":
             raise click.UsageError(f"others can read arguments: put {name} into {CREDENTIAL_VARIABLES[driver][name]}")
     if keys := _read_credentials(session, driver, may_ask=not earlier):

@@ -157,7 +157,7 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
     if any(each.startswith("*") for each in new):
         session.note("a wildcard gets a public certificate only with a DNS provider: see `node dns-provider`")
     if any(not each.startswith("*") for each in new):
-        session.note("for containers the name may now lead only to ports 80 and 443: see docs/traffic.md")
+        session.note("for containers the name may now lead only to ports 80 and 443: see docs/guides/domains.md")
 
 
 @command.command(

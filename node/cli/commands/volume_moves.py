@@ -228,7 +228,7 @@ def move(
     if not why and planned[0]["toHostId"] != target:
         why = "it is moving to another host: --cancel calls that off"
     if why:
-        raise CliError(f"{clean(volume)} cannot move", clean(why), "see Moving a volume in docs/recovery.md")
+        raise CliError(f"{clean(volume)} cannot move", clean(why), "see Moving a volume in docs/guides/hosts.md")
     show_plan(session, planned)
     if not dry_run:
         confirm_moves(session, planned, overwrite=overwrite, yes=yes)

@@ -127,7 +127,7 @@ def check_(session: ApiSession) -> None:
 
     follow(session, poll, "the check", "see `node volume tasks`", default_timeout=math.inf)
     if row["state"] == "error":
-        raise CliError("the check has failed", clean(message_of(row)), "see Backups of volumes in docs/recovery.md")
+        raise CliError("the check has failed", clean(message_of(row)), "see docs/guides/backups.md")
     session.printer.one(row, clean(message_of(row) or f"{row['id']} has begun"))
 
 

@@ -173,7 +173,7 @@ class Deployment:
         plan = [_after_creation(each, lacks_domains=held) for each in plan if each.kind != "secret"]
         row = session.client.get(session.path("stack", (stack.row or {})["id"]))
         if "release" not in row["actions"]:
-            self.report.warn('This is no release, and does not roll back: see "Releases" in docs/projects.md')
+            self.report.warn('This is no release, and does not roll back: see "Releases" in docs/guides/deploying.md')
             self.up(plan, no_deps=no_deps, before_start=before_start)
             return
         names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]

@@ -62,7 +62,7 @@ def assess_observed_address(facts: JoinFacts, found: Sequence[Finding]) -> tuple
     advice = (
         f"let TCP and UDP {facts.peer_port} and UDP {facts.overlay_port} of {facts.advertise} through to this host, in "
         "the security group or the router; without a public address of its own, a host needs a VPN and --advertise"
-        ' ("Hosts at home and in a cloud" in docs/clouds.md)'
+        ' ("Hosts at home and in a cloud" in docs/guides/clouds.md)'
     )
     return (Finding("address", "fail", why, advice), *rest)
 

@@ -3,7 +3,7 @@
 The script is POSIX sh, needs a valid join token, and changes nothing before it knows that the host can join.  It never
 passes the token as an argument, which would show in the process list.  The command contains the script's digest, and
 the script the package's, so plain HTTP is enough.  The digest of the dependencies differs between nodes, so the command
-passes it as an argument.  See docs/api.md, "Adding hosts with a script".
+passes it as an argument.  See docs/reference/api.md, "Adding hosts with a script".
 """
 
 import hashlib
@@ -113,7 +113,7 @@ has_digest() {
 install_corral() (
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
-    fetch @WHEEL@ || fail 'the node did not hand out its package' 'scripts/install with a wheel: see docs/operations.md'
+    fetch @WHEEL@ || fail 'the node did not hand out its package' 'scripts/install: see docs/guides/install.md'
     has_digest @WHEEL@ @DIGEST@ ||
         fail 'the package was altered, or is of another release' 'get a new line from that node, and check the network'
     set -- "$work/@WHEEL@"

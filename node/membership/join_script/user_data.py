@@ -1,4 +1,4 @@
-"""The cloud-init user data with which a new machine installs Docker and Corral, and joins (docs/clouds.md).
+"""The cloud-init user data with which a new machine installs Docker and Corral, and joins (docs/guides/clouds.md).
 
 It runs the line that an administrator would paste.  Every process on the machine can read user data, so its token
 should be for one use.

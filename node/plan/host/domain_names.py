@@ -1,7 +1,7 @@
 """Split-horizon DNS: decides for which containers a published domain resolves to the built-in balancer.  Pure.
 
 Anybody can publish any name, so other stacks get the answer only if that takes no name from the internet or from a
-private DNS server. The rules are in docs/traffic.md, "Domains from inside".
+private DNS server. The rules are in docs/guides/domains.md, "Domains from inside".
 """
 
 from collections.abc import Iterator

@@ -3,7 +3,7 @@
 A container of an *isolated* stack accepts connections only from its *peers*, from hosts (health checks), and through
 its published ports. Two containers are peers if their services share a network, or if one has a link or a load balancer
 rule that leads to the other. As on a Docker network, the relation is symmetric. An isolated container whose networks
-are all `internal` also connects only to its peers. See docs/security.md, "Isolated stacks".
+are all `internal` also connects only to its peers. See docs/concepts/networking.md, "Isolated stacks".
 """
 
 from collections import defaultdict

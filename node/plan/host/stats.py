@@ -1,4 +1,4 @@
-"""Converts resource usage of containers and hosts to the cAdvisor format of Rancher's clients (docs/api.md).
+"""Converts resource usage of containers and hosts to the cAdvisor format of Rancher's clients (docs/reference/api.md).
 
 Pure: the inputs are Docker's `stats` and the contents of /proc files. Counters are cumulative, times in nanoseconds.
 """

@@ -1,4 +1,4 @@
-"""Parsing, validation and expansion of `${secret:NAME}` references in a launch config (docs/compose.md).
+"""Parsing, validation and expansion of `${secret:NAME}` references in a launch config (docs/reference/compose.md).
 
 Only names listed in `secret_references` are references; any other text is literal. Values are substituted only on the
 container's host. Pure.

@@ -1,4 +1,4 @@
-"""Command handlers for services: creation, updates and state transitions (docs/processes.md).
+"""Command handlers for services: creation, updates and state transitions (docs/reference/processes.md).
 
 Handlers only record what is wanted. The *planner*, the leader's reconciler, then adds and removes containers.
 """

@@ -1,4 +1,4 @@
-"""Who may do what with what: rights.txt is what the API does, and every line of it fits docs/api.md, "Roles".
+"""Who may do what with what: rights.txt is what the API does, and every line of it fits docs/reference/api.md, "Roles".
 
 CORRAL_REWRITE=1 writes what the API does now into the table; read the difference as the change of rights that it is.
 """

@@ -1,4 +1,4 @@
-"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]` (docs/catalog.md). Pure.
+"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]` (reference/templates.md). Pure.
 
 A *question* is a variable of an application template, which the user fills in at launch.
 """

@@ -1,4 +1,4 @@
-"""The data types of a catalog: application templates and their versions (docs/catalog.md).
+"""The data types of a catalog: application templates and their versions (docs/guides/catalog.md).
 
 Every template format is converted to Rancher's: a version is a `docker-compose.yml` and a `rancher-compose.yml`, whose
 `.catalog` section lists the questions to ask the user. Launching it creates an ordinary stack from these files, with

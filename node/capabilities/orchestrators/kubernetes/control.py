@@ -43,7 +43,7 @@ RECOVERY_ADVICE = (
 )
 """Advice that ends the error messages about an etcd that has lost its quorum or its data."""
 _FIRST = ("etcd", "kube-apiserver")
-DOCS_ADVICE = "see The control plane in docs/orchestration.md"
+DOCS_ADVICE = "see The control plane in docs/guides/kubernetes.md"
 """Advice in the error message for a host whose etcd data belongs to another Kubernetes."""
 
 log = logging.getLogger("corral.kubernetes")

@@ -326,5 +326,5 @@ def _problem_of(state: State, each: _Scheduled, now: int) -> str:
     if is_new or now <= _due_after(each.schedule, _due_after(each.schedule, since)) + LATE_MS:
         return ""
     if not each.volumes:
-        return "it has a backup schedule, but no data on its host: see Volumes in docs/services.md"
+        return "it has a backup schedule, but no data on its host: see docs/concepts/volumes.md"
     return f"overdue, there was none for {(now - since) // 3_600_000} h"

@@ -1,7 +1,8 @@
 """Affinity and anti-affinity rules: turns Rancher's scheduler labels into scheduler filters.
 
 The labels are `io.rancher.scheduler.affinity:KIND`, with `_ne` (negated) and `_soft` (only if possible). KIND is
-`host_label`, `container_label` or `container`. Each entry of a list must hold; case is ignored (docs/services.md).
+`host_label`, `container_label` or `container`. Each entry of a list must hold; case is ignored
+(docs/reference/labels.md).
 """
 
 from collections.abc import Iterable, Mapping

@@ -43,7 +43,7 @@ MAX_LINKED = 64
 class HasVolume(Filter):
     """The host has a volume that the container needs."""
 
-    remedy = f"see Volumes in docs/services.md, for NFS and the label {VOLUMES_LABEL}=per-host"
+    remedy = f"see docs/concepts/volumes.md, for NFS and the label {VOLUMES_LABEL}=per-host"
     remedy_is_safe = False
     what: ClassVar[str] = "the volume"
     """The words that precede `name` in the reason for excluding a host."""
@@ -58,14 +58,14 @@ class HasVolume(Filter):
 class HasFolder(HasVolume):
     """The host has a folder that the container needs."""
 
-    remedy = f"see Volumes in docs/services.md, for the setting {SHARED_SETTING} and the label {VOLUMES_LABEL}=per-host"
+    remedy = f"see docs/concepts/volumes.md, for the setting {SHARED_SETTING} and the label {VOLUMES_LABEL}=per-host"
     what = "the folder"
 
 
 class HasSlotData(HasVolume):
     """The host has the anonymous volumes of the container's slot. `name` is the mount path of one such volume."""
 
-    remedy = "see Volumes in docs/services.md, for how to give that data up"
+    remedy = "see docs/concepts/volumes.md, for how to give that data up"
     what = "its data in"
 
 
@@ -73,7 +73,7 @@ class HasSlotData(HasVolume):
 class NoOtherWriter(Filter):
     """Excludes hosts on which another container of the service writes to the volume or folder `name`."""
 
-    remedy = f"add a host, or see Volumes in docs/services.md for the label {VOLUMES_LABEL}"
+    remedy = f"add a host, or see docs/concepts/volumes.md for the label {VOLUMES_LABEL}"
     name: str
     hosts: frozenset[int]
     """The ids of the hosts that the filter excludes."""

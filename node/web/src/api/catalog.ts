@@ -1,4 +1,4 @@
-/** What `/v1-catalog` answers (docs/catalog.md), and the rules for answers to a template's questions.  Pure. */
+/** What `/v1-catalog` answers (docs/reference/templates.md), and the rules for answers to a template's questions.  Pure. */
 export const TEMPLATES = "/v1-catalog/templates";
 
 export interface VersionName {

@@ -1,4 +1,4 @@
-/** Cloud providers, and what their settings are called (docs/clouds.md). */
+/** Cloud providers, and what their settings are called (docs/guides/clouds.md). */
 export interface Provider {
   readonly name: string;
   /** Without these the provider answers nothing. */

@@ -1,4 +1,4 @@
-"""Computes the problem list: everything that is currently wrong in the cluster (docs/monitoring.md). Pure.
+"""Computes the problem list: everything that is currently wrong in the cluster (docs/guides/monitoring.md). Pure.
 
 Most problems take their start time from a row of the state. The others are *undated*: the leader records their start
 times in `cluster.onsets`.

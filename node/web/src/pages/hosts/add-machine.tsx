@@ -85,7 +85,7 @@ export function AddMachine({ driver, provider }: { driver: string; provider: Pro
   const url = tries ? `/v1/cloudproviders/${driver}?action=offers` : undefined;
   const offers = useLoaded(url, [tries, config[provider.region]], (path) => post<Offers>(path, account));
   const set = (name: string) => (value: string | boolean) => setConfig((known) => ({ ...known, [name]: value }));
-  // Settings have the names of the API and of docs/clouds.md.
+  // Settings have the names of the API.
   const input = (name: string) => {
     const [{ type, default: usual } = { type: "string" }, value] = [settings[name], config[name]];
     if (type === "boolean") return <Flag key={name} label={name} value={value === true} onChange={set(name)} />;

@@ -94,7 +94,7 @@ def test_each_host_is_the_best_of_those_that_fit_however_full_they_were(
 
 
 def _best(state: State, rows: list[Container]) -> int | None:
-    """Compare all hosts with a free port, as docs/services.md says it."""
+    """Compare all hosts with a free port, as docs/concepts/services.md says it."""
     of_service = [state.hosts[row.host_id or 0] for row in rows if row.service_id == SERVICE]
 
     def load(host: Host) -> tuple[int, ...]:
