@@ -24,7 +24,6 @@ from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.releasing import list_releases
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
-from node.model.local_images import is_mutable_tag
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -413,6 +412,8 @@ def _step(noun: str, name: str) -> click.Command:
 
 def _warn_of_unpinned_job(session: ApiSession, found: NamedRow, launch: Json | None, digests: Json | None) -> None:
     """Warn if a scheduled job goes back to a version, with `launch` and `digests`, that has no build to go back to."""
+    from node.model.local_images import is_mutable_tag  # Imported late, since --help must not load the model.
+
     image = (launch or {}).get("imageUuid", "").removeprefix("docker:")
     if found.row.get("schedule") and image and not digests and is_mutable_tag(image):
         session.note(clean(f"warning: {found.names[0]} has not run in that version, and takes the newest {image}"))
