@@ -55,5 +55,6 @@ def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:
         return
     import signal
 
-    signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
-    signal.setitimer(signal.ITIMER_REAL, INTERRUPT_REPEAT_DELAY)
+    if hasattr(signal, "setitimer"):  # On Windows, the user presses Ctrl-C again.
+        signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
+        signal.setitimer(signal.ITIMER_REAL, INTERRUPT_REPEAT_DELAY)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from node.cli.errors import CliError
+from node.cli.platforms import is_windows
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +64,7 @@ def load(path: Path) -> SavedContexts:
             content = file.read()
     except (FileNotFoundError, NotADirectoryError):
         return SavedContexts()
-    if mode & 0o077:
+    if mode & 0o077 and not is_windows():  # There the profile folder protects it, and modes mean nothing.
         raise CliError(
             f"{path} can be read by others", f"it holds keys, and its mode is {mode:04o}", f"chmod 600 {path}"
         )

@@ -7,12 +7,14 @@ import difflib
 import importlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from node.cli.errors import with_program_name
+from node.cli.platforms import require_linux
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -96,6 +98,8 @@ class LazyCommand:
     help: str
     module: str
     """The dotted name of the module that defines it as `command`."""
+    section: str = "Commands"
+    """The heading under which the help lists it."""
 
 
 class LazyGroup(CliGroup):
@@ -107,15 +111,17 @@ class LazyGroup(CliGroup):
         entries: Mapping[str, LazyCommand],
         verbs: Mapping[str, str] = MappingProxyType({}),
         alone: Mapping[str, str] = MappingProxyType({}),
+        host_only: Sequence[str] = (),
         **kwargs: Any,
     ) -> None:
         """Create a group of the commands in `entries`, a table keyed by command name.
 
         `verbs` maps aliases to the commands that they run, such as `ps` to `container ls`; the help does not list them.
-        `alone` maps an alias to the usage error to show if it is called without arguments.
+        `alone` maps an alias to the usage error to show if it is called without arguments. The commands in
+        `host_only` are refused on other systems than Linux, before they are imported.
         """
         super().__init__(*args, **kwargs)
-        self.entries, self.verbs, self.alone = entries, verbs, alone
+        self.entries, self.verbs, self.alone, self.host_only = entries, verbs, alone, host_only
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the command names in the order of `entries`."""
@@ -136,6 +142,8 @@ class LazyGroup(CliGroup):
         name = args[0]
         if args == [name] and name in self.alone and not ctx.resilient_parsing:
             raise click.UsageError(self.alone[name], ctx)
+        if name in self.host_only and not ctx.resilient_parsing:
+            require_linux(name)
         if name in self.verbs:
             return super().resolve_command(ctx, [*self.verbs[name].split(), *args[1:]])
         known = name in self.entries or name in self.hints
@@ -147,8 +155,15 @@ class LazyGroup(CliGroup):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the help's list of commands from `entries`, without importing them."""
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, entry.help) for name, entry in self.entries.items()])
+        width = max(map(len, self.entries))
+        for section, entries in groupby(self.entries.items(), key=lambda item: item[1].section):
+            with formatter.section(section):
+                formatter.write_dl([(name.ljust(width), entry.help) for name, entry in entries])
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands before the options, since people look for a command first."""
+        self.format_commands(ctx, formatter)
+        click.Command.format_options(self, ctx, formatter)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
         """Complete names from the table, importing no command."""

@@ -16,70 +16,90 @@ from node.cli.lazy import LazyCommand, LazyGroup
 from node.cli.options import connection_options
 from node.config import VERSION
 
-
-def _entry(module: str, help_: str) -> LazyCommand:
-    return LazyCommand(help_, f"node.cli.commands.{module}")
-
-
-ENTRIES = {
-    "start": _entry("start", "Start this host's node; on a new host, create a cluster."),
-    "join": _entry("join", "Join this host to a cluster, and start its node."),
-    "leave": _entry("leave", "Remove this host from its cluster."),
-    "recover": _entry("recover", "Go on with the hosts that are left after a majority is lost."),
-    "status": _entry("status", "Show this node, its cluster and the cluster's members."),
-    "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
-    "problems": _entry("problems", "List all that is wrong now, the worst first."),
-    "doctor": _entry("doctor", "Check all hosts and the connections between them."),
-    "debug": _entry("debug", "Collect logs, states and figures of all hosts for a bug report."),
-    "alert": _entry("alerts", "Send problems to webhooks and mailboxes, and silence them."),
-    "token": _entry("tokens", "Create, list and rotate join tokens."),
-    "env": _entry("envs", "List, create, choose and remove environments, and manage their members."),
-    "host": _entry("hosts", "List, label, drain, deactivate and remove hosts."),
-    "stack": _entry("stacks", "List, create, export and remove stacks."),
-    "compose": _entry("compose", "Run the services of compose files as a stack."),
-    "kubernetes": _entry("kubernetes", "Show and reach the Kubernetes of an environment."),
-    "swarm": _entry("swarm", "Show and reach the Swarm of an environment."),
-    "catalog": _entry("catalog", "Find applications in catalogs, launch and upgrade them."),
-    "service": _entry("services", "List, create, scale, upgrade, start, stop and remove services."),
-    "lb": _entry("balancers", "Create, list, change and remove load balancers."),
-    "container": _entry("containers", "List, create, start, stop and remove containers."),
-    "domain": _entry("domains", "Publish services under host names, with HTTPS."),
-    "dns-provider": _entry("dns_providers", "Get certificates for wildcards and private servers."),
-    "volume": _entry("volumes", "List the volumes on all hosts, and remove those that nothing uses."),
-    "rebalance": _entry("rebalance", "Move containers so that all hosts have equal shares."),
-    "pull": _entry("pulls", "Pull an image on hosts before a container needs it."),
-    "image": _entry("images", "Push, list and prune images that need no registry."),
-    "logs": _entry("logs", "Show the logs of containers and services."),
-    "exec": _entry("execs", "Run a command in a container."),
-    "run": _entry("runs", "Run a one-off container, and show its output."),
-    "cp": _entry("copies", "Copy files to or from a container."),
-    "port-forward": _entry("forwards", "Reach ports of a container from this machine."),
-    "dns": _entry("dns", "Look up a name as a container does, and see who answers."),
-    "stats": _entry("stats", "Show what containers and services use: CPU, memory, network, disks."),
-    "docker": _entry("docker", "Run docker against the Docker engine of any host."),
-    "events": _entry("events", "Print the changes in an environment as they happen."),
-    "history": _entry("history", "Show what happened to a service, stack, container or host, and why."),
-    "audit": _entry("audit", "Print who changed what, from where, and the result."),
-    "apikey": _entry("apikeys", "Create, list and remove API keys."),
-    "access-control": _entry("access_control", "Show access control, and turn it on or off."),
-    "account": _entry("accounts", "List, create, deactivate and remove accounts, and set passwords."),
-    "login": _entry("login", "Log in to the chosen context's cluster."),
-    "logout": _entry("logout", "End the session of the chosen context."),
-    "registry": _entry("registries", "Manage logins at private registries."),
-    "certificate": _entry("certificates", "Add, list and remove certificates."),
-    "secret": _entry("secrets", "Create, list, update and remove secrets: files for containers."),
-    "backup": _entry("state_backups", "Back up the cluster's state and keys, and restore them on a new machine."),
-    "setting": _entry("settings", "List, show and set the cluster's settings."),
-    "api": _entry("api", "Send a request to the API, like curl with your key."),
-    "ctx": _entry("ctx", "Save and choose contexts: clusters and the keys for them."),
-    "install": _entry("install", "Let systemd start this host's node."),
-    "uninstall": _entry("uninstall", "Remove Corral from a host that has left its cluster."),
-    "upgrade": _entry("self_upgrade", "Upgrade Corral on all hosts, one after the other."),
-    "completion": _entry("completion", "Print completion for bash, zsh or fish."),
-    "version": _entry("version", "Show the version of this program and of every node."),
-    "help": _entry("helps", "Help on a command, or on exit-codes and environment."),
+_SECTIONS = {
+    "Everyday commands": {
+        "compose": ("compose", "Run the services of compose files as a stack."),
+        "stack": ("stacks", "List, create, roll back and remove stacks."),
+        "service": ("services", "List, create, scale, upgrade, start, stop and remove services."),
+        "logs": ("logs", "Show the logs of containers and services."),
+        "exec": ("execs", "Run a command in a container."),
+        "problems": ("problems", "List all that is wrong now, the worst first."),
+        "history": ("history", "Show what happened to a service, stack, container or host, and why."),
+        "stats": ("stats", "Show what containers and services use: CPU, memory, network, disks."),
+    },
+    "Set up a host": {
+        "start": ("start", "Start this host's node; on a new host, create a cluster."),
+        "join": ("join", "Join this host to a cluster, and start its node."),
+        "token": ("tokens", "Create, list and rotate join tokens."),
+        "leave": ("leave", "Remove this host from its cluster."),
+        "install": ("install", "Let systemd start this host's node."),
+        "uninstall": ("uninstall", "Remove Corral from a host that has left its cluster."),
+    },
+    "Connect from this machine": {
+        "login": ("login", "Log in to a cluster, and save it as a context."),
+        "logout": ("logout", "End the session of the chosen context."),
+        "ctx": ("ctx", "Save and choose contexts: clusters and the keys for them."),
+        "completion": ("completion", "Print completion for bash, zsh or fish."),
+        "version": ("version", "Show the version of this program and of every node."),
+        "help": ("helps", "Help on a command, or on exit-codes and environment."),
+    },
+    "Applications": {
+        "catalog": ("catalog", "Find applications in catalogs, launch and upgrade them."),
+        "domain": ("domains", "Publish services under host names, with HTTPS."),
+        "volume": ("volumes", "List, back up, restore, move and remove volumes."),
+        "secret": ("secrets", "Create, list, update and remove secrets: files for containers."),
+        "container": ("containers", "List, create, start, stop and remove containers."),
+        "image": ("images", "Push, list and prune images that need no registry."),
+        "registry": ("registries", "Manage logins at private registries."),
+        "pull": ("pulls", "Pull an image on hosts before a container needs it."),
+    },
+    "Traffic": {
+        "lb": ("balancers", "Create, list, change and remove load balancers."),
+        "certificate": ("certificates", "Add, list and remove certificates."),
+        "dns-provider": ("dns_providers", "Get certificates for wildcards and private servers."),
+    },
+    "Hosts and the cluster": {
+        "host": ("hosts", "List, label, drain, deactivate and remove hosts."),
+        "status": ("status", "Show this node, its cluster and the cluster's members."),
+        "cluster": ("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
+        "rebalance": ("rebalance", "Move containers so that all hosts have equal shares."),
+        "backup": ("state_backups", "Back up the cluster's state and keys, and restore them on a new machine."),
+        "recover": ("recover", "Go on with the hosts that are left after a majority is lost."),
+        "upgrade": ("self_upgrade", "Upgrade Corral on all hosts, one after the other."),
+        "setting": ("settings", "List, show and set the cluster's settings."),
+        "alert": ("alerts", "Send problems to webhooks and mailboxes, and silence them."),
+    },
+    "Access": {
+        "env": ("envs", "List, create, choose and remove environments, and manage their members."),
+        "account": ("accounts", "List, create, deactivate and remove accounts, and set passwords."),
+        "apikey": ("apikeys", "Create, list and remove API keys."),
+        "access-control": ("access_control", "Show access control, and turn it on or off."),
+        "audit": ("audit", "Print who changed what, from where, and the result."),
+    },
+    "Debugging": {
+        "doctor": ("doctor", "Check all hosts and the connections between them."),
+        "events": ("events", "Print the changes in an environment as they happen."),
+        "run": ("runs", "Run a one-off container, and show its output."),
+        "cp": ("copies", "Copy files to or from a container."),
+        "port-forward": ("forwards", "Reach ports of a container from this machine."),
+        "dns": ("dns", "Look up a name as a container does, and see who answers."),
+        "docker": ("docker", "Run docker against the Docker engine of any host."),
+        "api": ("api", "Send a request to the API, like curl with your key."),
+        "debug": ("debug", "Collect logs, states and figures of all hosts for a bug report."),
+    },
+    "Other orchestrators": {
+        "kubernetes": ("kubernetes", "Show and reach the Kubernetes of an environment."),
+        "swarm": ("swarm", "Show and reach the Swarm of an environment."),
+    },
 }
-"""The top-level commands by name, each with its module and its one-line help."""
+"""The sections of `node --help`, with the module and the one-line help of each command."""
+ENTRIES = {
+    name: LazyCommand(help_, f"node.cli.commands.{module}", section)
+    for section, commands in _SECTIONS.items()
+    for name, (module, help_) in commands.items()
+}
+"""The top-level commands by name."""
+HOST_ONLY = ("start", "join", "leave", "recover", "install", "uninstall")
 
 
 DOCKER_VERBS = {
@@ -137,10 +157,12 @@ NO_ARGUMENT_ERRORS = {
     entries=ENTRIES,
     verbs=DOCKER_VERBS,
     hints=HINTS,
+    host_only=HOST_ONLY,
     alone=NO_ARGUMENT_ERRORS,
     examples=(
         "node start",
         "node join http://h1:8080 --token corral1_…",
+        "node compose up -d",
         "node service create web/nginx nginx:1.30-alpine --create-stack --scale 2 --port 10086:80",
     ),
     epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 4 problems, 130 interrupted.",
@@ -150,7 +172,7 @@ NO_ARGUMENT_ERRORS = {
 def cli() -> None:
     """Run containers on many Docker hosts, without a server.
 
-    Root on a host of the cluster needs no key.  Elsewhere, use --url with a key, or save both with `ctx add`.
+    Root on a host of the cluster needs no key.  Elsewhere, begin with `node login URL`.
     """
 
 

@@ -12,8 +12,12 @@ _import = builtins.__import__
 
 
 def defer_sigint_in_imports() -> None:
-    """Patch `builtins.__import__` for the whole process, so that SIGINT is blocked while a module is imported."""
-    builtins.__import__ = _import_uninterrupted
+    """Patch `builtins.__import__` for the whole process, so that SIGINT is blocked while a module is imported.
+
+    Does nothing on Windows, which cannot block signals.
+    """
+    if hasattr(signal, "pthread_sigmask"):
+        builtins.__import__ = _import_uninterrupted
 
 
 def _import_uninterrupted(name: str, *args: Any, **named: Any) -> Any:

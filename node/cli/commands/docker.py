@@ -25,6 +25,7 @@ from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import UNREACHABLE_STATES
 from node.cli.options import connection_options
+from node.cli.platforms import require_unix
 from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
@@ -53,6 +54,7 @@ def command(session: ApiSession, host: str, words: tuple[str, ...]) -> int:
 
     Access to Docker is root access to the host: only owners of the environment and administrators have it.
     """
+    require_unix("`node docker`")
     found = session.find("host", host)
     program = shutil.which("docker")
     if words and program is None:

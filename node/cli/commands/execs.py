@@ -23,6 +23,7 @@ from node.cli.finding import check_role, find_running, require_action
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import connection_options
+from node.cli.platforms import require_unix
 from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
@@ -92,6 +93,8 @@ def attach_stdio(socket: "ClientSocket", *, interactive: bool, has_tty: bool) ->
     Standard input is sent only if `interactive`. `has_tty` says that the command has a terminal, which then follows the
     size of the local terminal.
     """
+    if interactive or has_tty:
+        require_unix("passing input or a terminal to a container")
     with _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
         return _StdioRelay(socket, sys.stdin.fileno() if interactive else None, resizes).run()
 
