@@ -92,7 +92,7 @@ def find_authority(base: str, named: str) -> str:
     `named` is a file path, PEM text or a `sha256:` digest. For a digest, the certificate is fetched from the node and
     checked against it.
     """
-    return read_authority(named, partial(_fetch_authority, base))
+    return read_authority(named, partial(fetch_authority, base))
 
 
 class Client:
@@ -216,7 +216,7 @@ class Client:
         self, method: str, path: str, content: bytes | None, params: Mapping[str, str] | None, timeout: float | None
     ) -> httpx.Response:
         headers = {} if content is None else {"Content-Type": "application/json"}
-        span = httpx.USE_CLIENT_DEFAULT if timeout is None else httpx.Timeout(timeout, connect=CONNECT_TIMEOUT)
+        span = httpx.Timeout(timeout or TIMEOUT, connect=min(timeout or TIMEOUT, CONNECT_TIMEOUT))
         try:
             return self._http.request(
                 method, path, content=content, params=params or None, headers=headers, timeout=span
@@ -335,6 +335,8 @@ def unreachable(error: httpx.HTTPError | httpx.InvalidURL, target: Target) -> Cl
 
 def _check_socket(path: str) -> None:
     """Check that something listens on the socket; httpcore leaks connections that fail."""
+    if not hasattr(socket, "AF_UNIX"):
+        raise NoNode("no cluster is chosen", None, "log in to one: `node login URL`")
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(SOCKET_PROBE_TIMEOUT)
@@ -348,7 +350,7 @@ def _no_daemon(causes: list[BaseException], error: Exception, path: str) -> CliE
         return CliError("only root may use this host's socket", path, "use sudo, or --url with a key")
     if any(isinstance(cause, FileNotFoundError | ConnectionRefusedError) for cause in causes):
         why = f"nothing listens on {path}"
-        return NoNode("no node runs on this host", why, "start it with `node start`, or use --url with another node")
+        return NoNode("no node runs on this host", why, "start it with `node start`, or use `node login URL`")
     return CliError("this host's node does not answer", str(error) or type(error).__name__, "see its log")
 
 
@@ -407,7 +409,8 @@ def _plain(base: str) -> str:
     return str(url.copy_with(scheme="http", port=url.port or 443)).rstrip("/")
 
 
-def _fetch_authority(base: str) -> str:
+def fetch_authority(base: str) -> str:
+    """Return the PEM certificate that the node at `base` names as its CA. Nothing has verified it yet."""
     try:
         return str(json.loads(fetch_join_info(base))["ca"])
     except (ValueError, KeyError, TypeError, RecursionError):

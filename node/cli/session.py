@@ -139,16 +139,21 @@ class ApiSession:
         """The same as `saved_context`, for commands that require a context: raises CliError instead of being None."""
         if (found := self.saved_context) is None:
             why = f"{self.target.place} comes from {self.target.why}, not from a saved context"
-            try_ = "save it with `node ctx add NAME --url URL`, and choose it with --context or `node ctx use`"
+            try_ = "`node login URL` saves one; or choose one with --context or `node ctx use`"
             raise CliError("a session needs a saved context", why, try_)
         return found
 
     @cached_property
     def client(self) -> "Client":
-        """The connection to the API."""
+        """The connection to the API. If a context's host is down, this also changes `target` to another one."""
         from node.cli.client import Client
+        from node.cli.known_hosts import connect_to_any
 
-        return Client(self.target, note=self.note)
+        if self.target.context_name is None or self.target.authority is None or self.target.base.startswith("http:"):
+            return Client(self.target, note=self.note)
+        client = connect_to_any(self.target, contexts.config_file(self.variables).with_name("hosts"), self.note)
+        self.target = client.target
+        return client
 
     @cached_property
     def printer(self) -> Printer:

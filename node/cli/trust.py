@@ -25,6 +25,10 @@ _WRONG_TIME = (9, 10)
 """X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED."""
 
 
+class UnknownAuthority(CliError):
+    """A server's certificate is signed by no CA that is trusted."""
+
+
 def read_authority(named: str, fetch: Callable[[], str]) -> str:
     """Return the CA to trust as PEM text. `named` is PEM text, a file path, or `sha256:DIGEST`.
 
@@ -52,15 +56,19 @@ _CA_HINT = "use a PEM file, or the digest that `node status` shows on a host of 
 
 def _check_digest(pem: str, wanted: str) -> str:
     """Return only the certificate that has this digest."""
-    try:
-        certificate = ssl.PEM_cert_to_DER_cert(pem)
-    except ValueError:
-        certificate = b""
-    found = hashlib.sha256(certificate).hexdigest()
+    found = digest_of(pem).removeprefix("sha256:")
     if not hmac.compare_digest(found, wanted):
         why = f"its authority has the digest sha256:{found}"
         raise CliError("this is not the cluster that --ca names", why, "compare it with `node status` on a host there")
-    return ssl.DER_cert_to_PEM_cert(certificate)
+    return ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(pem))
+
+
+def digest_of(pem: str) -> str:
+    """Return the fingerprint of a PEM certificate as `node status` shows it. Raises CliError if it is malformed."""
+    try:
+        return f"sha256:{hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).hexdigest()}"
+    except ValueError as error:
+        raise CliError("the authority's certificate cannot be read", str(error), _CA_HINT) from None
 
 
 def make_trust_context(authority: str | None) -> ssl.SSLContext:
@@ -79,6 +87,7 @@ def have_same_subjects(one: str, other: str) -> bool:
 
 def explain_verify_error(error: ssl.SSLCertVerificationError, base: str) -> CliError:
     """Return a CliError that explains why the certificate of the server at the URL `base` was refused."""
+    kind = CliError
     if error.verify_code in _NAME_MISMATCH:
         advice = (
             "use a name or address that `node host ls` shows; or add this one to the host's certificate: "
@@ -87,6 +96,7 @@ def explain_verify_error(error: ssl.SSLCertVerificationError, base: str) -> CliE
     elif error.verify_code in _WRONG_TIME:
         advice = "check the clocks of both machines; `node doctor` on that host says why it was not renewed"
     else:
+        kind = UnknownAuthority
         advice = "name the authority: --ca FILE, or --ca sha256:… as `node status` shows it on a host of the cluster"
         advice += "; it changes when the CA is rotated"
-    return CliError(f"{base} cannot be trusted", f"its certificate is refused: {error.verify_message}", advice)
+    return kind(f"{base} cannot be trusted", f"its certificate is refused: {error.verify_message}", advice)

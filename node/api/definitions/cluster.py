@@ -11,6 +11,7 @@ from node.api.definitions.definition import Action, Definition, Input, Values, d
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
 from node.api.definitions.problems import may_see_problem
+from node.api.definitions.projects import may_see_project
 from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.definitions.self_upgrade import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.state_backups import BACKUP_ACTIONS, backup_values
@@ -52,6 +53,7 @@ def _member_values(call: Call, node: NodeId, host: Host | None, follower: Follow
         **_progress_values(call, node, follower),
         "featureLevel": None if member is None else member.feature_level,
         "address": member.address if member is not None else host.address if host is not None else None,
+        "apiPort": None if host is None else host.api_port,
         "hostId": None if host is None else format_id("host", host.id),
         "hostName": host.name if host is not None else member.name if member is not None else None,
         "nodeId": node,
@@ -63,14 +65,16 @@ def _member_values(call: Call, node: NodeId, host: Host | None, follower: Follow
 
 
 def _members(call: Call) -> list[Values]:
-    """Return all nodes that the state, Raft or gossip knows; an environment's key sees only its own hosts."""
+    """Return all nodes that the state, Raft or gossip knows; others than administrators see only their hosts."""
     hosts: Mapping[NodeId, Host] = {host.node: host for host in call.state.hosts.values() if host.removed is None}
     nodes = {*hosts, *call.members, *call.consensus.voters, *call.consensus.learners}
     is_admin, followers = call.caller.kind == "admin", call.node.replica.followers()
+    environments = call.state.environments.values()
+    visible = {row.id for row in environments if call.owns(row.id) or (not call.scope and may_see_project(call, row))}
     return [
         _member_values(call, node, hosts.get(node), followers.get(node))
         for node in sorted(nodes, key=lambda node: (hosts[node].id if node in hosts else 0, node))
-        if is_admin or (node in hosts and call.owns(hosts[node].environment_id))
+        if is_admin or (node in hosts and hosts[node].environment_id in visible)
     ]
 
 
@@ -236,6 +240,7 @@ CLUSTER_MEMBER = Definition(
     plural="clusterMembers",
     fields={
         "address": define("string", NULLABLE),
+        "apiPort": define("int", NULLABLE),
         "featureLevel": define("int", NULLABLE, description="the feature level that the member's release supports"),
         "hostId": define("reference[host]", NULLABLE),
         "heardAgo": define(

@@ -104,7 +104,7 @@ def _exposed(call: Call, row: Environment) -> Iterator[Any]:
     return maps_of_environment(call, row.id)
 
 
-def _may_see(call: Call, row: Environment) -> bool:
+def may_see_project(call: Call, row: Environment) -> bool:
     """Whether the caller may see a project; inactive ones are visible only to their owners."""
     if call.caller.kind == "admin" or row.id == call.caller.environment_id:
         return True
@@ -323,7 +323,7 @@ PROJECT = Definition(
     acl={"admin": "crud", "project": "r", "user": "crud"},
     rows=_rows,
     find=find_in("environments"),
-    may_see=_may_see,
+    may_see=may_see_project,
     may_change=_may_change,
     values=_values,
     create=_create,

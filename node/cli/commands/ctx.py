@@ -103,12 +103,12 @@ def add(
     click.echo(f"{'saved' if is_new else 'replaced'} {name} ({base})")
     if before.current is None:
         say(with_program_name(f"from now on commands go there; `node ctx use --none` goes back to {_LOCAL}"))
-        _warn_of_variables()
+        warn_of_variables()
     elif before.current != name:
         say(with_program_name(f"commands still go to {before.current}; `node ctx use {name}` chooses {name}"))
 
 
-def _warn_of_variables() -> None:
+def warn_of_variables() -> None:
     """Warn if an environment variable overrides the chosen context."""
     for name in ("CORRAL_CONTEXT", "CORRAL_URL", "RANCHER_URL"):
         if os.environ.get(name):
@@ -136,7 +136,7 @@ def use(name: str | None, is_none: bool) -> None:
         _find(saved, name)
     _save(replace(saved, current=name))
     click.echo(f"commands go to {name or _LOCAL} from now on")
-    _warn_of_variables()
+    warn_of_variables()
 
 
 @command.command("show", examples=("node ctx show", "node ctx show --url h2"))

@@ -396,6 +396,7 @@ export interface ClusterAuthority extends Resource {
 
 export interface ClusterMember extends Resource {
   readonly address: string | null;
+  readonly apiPort: number | null;
   readonly featureLevel: number | null;
   readonly heardAgo: number | null;
   readonly hostId: string | null;
