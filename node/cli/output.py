@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from node.cli.naming import with_program_name
+from node.sizes import render_size
 
 Json = dict[str, Any]
 
@@ -220,22 +221,6 @@ def pluck(row: Mapping[str, Any], path: str) -> Any:
     if isinstance(inner, Mapping):
         return pluck(inner, rest)
     raise KeyError(path)
-
-
-UNKNOWN = "--"
-"""The text shown for a size or measurement that is not known."""
-
-
-def render_size(count: int | None) -> str:
-    """Format `count` bytes, such as `1.5 MiB`; None gives UNKNOWN."""
-    if count is None:
-        return UNKNOWN
-    size = float(count)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if size < 1024:
-            return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
-        size /= 1024
-    return f"{size:.1f} TiB"
 
 
 def render_sizes(first: int | None, second: int | None) -> str:

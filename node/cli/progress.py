@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Protocol
 
 import click
 
-from node.cli.output import render_size, wrap_message
+from node.cli.output import wrap_message
 from node.cli.session import ApiSession, is_coloured
+from node.sizes import render_size
 
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID

@@ -23,6 +23,7 @@ from node.peers.rpc import Codec, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.authorization import authorize_command
 from node.ports import OutcomeUnknown, Unavailable
 from node.runtime.logs import describe_error
+from node.sizes import render_size
 from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
@@ -161,7 +162,8 @@ class Proposals:
         """
         encoded = encode_command(command)
         if len(encoded) > MAX_PROPOSED_BYTES:
-            raise RefusedError("MaxLengthExceeded", f"the change is {len(encoded)} bytes, more than a log entry holds")
+            size = render_size(len(encoded))
+            raise RefusedError("MaxLengthExceeded", f"the change is {size}, more than a log entry holds")
         if len(self._waiting) >= MAX_WAITING:
             raise Unavailable(f"{MAX_WAITING} changes wait for the leader already; try again shortly")
         if self._blocked is not None:
@@ -362,7 +364,7 @@ class Proposals:
 def _check_entry(entry: bytes) -> ProtocolError | None:
     """Return why these bytes may not enter the log.  An entry that no replica can read would stop them all."""
     if len(entry) > MAX_ENTRY_BYTES:
-        return DecodeError(f"the change is {len(entry)} bytes, more than a log entry holds")
+        return DecodeError(f"the change is {render_size(len(entry))}, more than a log entry holds")
     try:
         decode_proposal(entry)
     except UNREADABLE as error:

@@ -24,6 +24,7 @@ from node.membership.probes import PortProbeResult, probe_path_mtu, probe_tcp, p
 from node.plan.host.firewall_advice import CONTROL_PORTS, Firewall, describe_firewall, ports_for
 from node.ports import EngineVersion
 from node.runtime.logs import describe_error
+from node.sizes import render_size
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
 from protocol.join import Finding, JoinFacts, KernelFeatures
 
@@ -142,7 +143,7 @@ async def ask_docker(ask_version: AskVersion) -> tuple[Finding, EngineVersion | 
     else:
         return check_docker(version.api, version.version), version
     return Finding(
-        "docker", "fail", why[:1000], "start it: `systemctl start docker`, or install it: docs/operations"
+        "docker", "fail", why[:1000], "start it: `systemctl start docker`, or install it: docs/guides/install.md"
     ), None
 
 
@@ -240,7 +241,7 @@ def check_disk(folder: Path) -> Finding:
 
 def check_free_space(folder: str, free_bytes: int) -> Finding:
     """Fail without room for the log and a snapshot; warn when there will soon be none."""
-    detail = f"{free_bytes // 2**20} MiB free for {folder}"
+    detail = f"{render_size(free_bytes)} free for {folder}"
     if free_bytes < DISK_FAIL_BYTES:
         return Finding("disk", "fail", detail, "make room, or choose another folder with --data-dir")
     if free_bytes < DISK_WARN_BYTES:

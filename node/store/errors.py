@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from node.runtime.errors import CannotRunError, FatalError
+from node.sizes import render_size
 
 
 class CorruptStoreError(CannotRunError):
@@ -27,7 +28,7 @@ class DiskSpaceError(Exception):
     """The disk has too little room for a snapshot; nothing was written, and the store keeps working."""
 
     def __init__(self, path: Path, needed: int, free: int) -> None:
-        super().__init__(f"{path}: a snapshot needs {needed} bytes more, and {free} are free")
+        super().__init__(f"{path}: a snapshot needs {render_size(needed)} more, and {render_size(free)} are free")
         self.needed, self.free = needed, free
 
 

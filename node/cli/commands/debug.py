@@ -11,8 +11,9 @@ import click
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.options import connection_options, output_options
-from node.cli.output import clean, render_size
+from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, pass_session
+from node.sizes import render_size
 
 TIMEOUT = 300.0
 

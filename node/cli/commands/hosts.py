@@ -16,9 +16,10 @@ from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import UNREACHABLE_STATES, candidates_of
 from node.cli.options import connection_options, list_options, output_options, wait_options
-from node.cli.output import UNKNOWN, Column, age_column, message_of, pluck, render_sizes
+from node.cli.output import Column, age_column, message_of, pluck, render_sizes
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
+from node.sizes import UNKNOWN
 
 Json = dict[str, Any]
 MIB = 1024 * 1024

@@ -10,9 +10,10 @@ from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
 from node.cli.local_images import ImageInventory, add_image
 from node.cli.options import connection_options, list_options, output_options
-from node.cli.output import Column, clean, render_size
+from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
 from node.model.images import is_registry, split_image
+from node.sizes import render_size
 
 Json = dict[str, Any]
 

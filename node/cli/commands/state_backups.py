@@ -17,9 +17,11 @@ from node.cli.errors import CliError
 from node.cli.hosting import host_options
 from node.cli.lazy import CliGroup
 from node.cli.options import connection_options, list_options, output_options
-from node.cli.output import Column, clean, render_moment, render_size
+from node.cli.output import Column, clean, render_moment
 from node.cli.passwords import STDIN_HELP, read_password
+from node.cli.platforms import require_linux
 from node.cli.session import CLUSTER, ApiSession, pass_session
+from node.sizes import render_size
 
 if TYPE_CHECKING:
     from node.capabilities.state_backups.file import BackupHeader
@@ -227,6 +229,7 @@ def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdi
     This machine becomes a new host and the only voter. Hosts that answer rejoin the cluster, the others are given up.
     No container is touched until `node backup resume`.
     """
+    require_linux("backup restore")
     from node.cli.restoring import restore_here
 
     restore_here(session, lambda: _open(file, key_file, from_stdin=from_stdin), flags)

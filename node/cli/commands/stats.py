@@ -19,8 +19,9 @@ from node.cli.finding import all_containers, find_named, replaced_among
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import connection_options
-from node.cli.output import UNKNOWN, Column, render_sizes, render_table
+from node.cli.output import Column, render_sizes, render_table
 from node.cli.session import ApiSession, pass_session
+from node.sizes import UNKNOWN
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket

@@ -15,11 +15,12 @@ from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, list_options, wait_options
-from node.cli.output import Column, clean, render_size
+from node.cli.output import Column, clean
 from node.cli.progress import Transfer
 from node.cli.session import ApiSession, pass_session
 from node.cli.volume_names import find_movable_volume
 from node.cli.waiting import wait_for_services
+from node.sizes import render_size
 
 Json = dict[str, Any]
 STEPS = {

@@ -13,9 +13,10 @@ from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import connection_options, list_options, output_options, wait_options
-from node.cli.output import Column, clean, render_size
+from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
 from node.cli.volume_names import list_volumes
+from node.sizes import render_size
 
 Json = dict[str, Any]
 REMOVE_TIMEOUT = 60.0
@@ -29,7 +30,7 @@ REMOVE_TIMEOUT = 60.0
     examples=("node volume ls", "node volume prune --dry-run"),
 )
 def command() -> None:
-    """List the volumes on all hosts, move them, and remove those that nothing uses."""
+    """List, back up, restore, move and remove the volumes of all hosts."""
 
 
 for _each in (move, moves, repository, schedule, *BACKUP_COMMANDS):

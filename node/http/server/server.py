@@ -43,6 +43,7 @@ from node.http.server.websocket import (
     wants_websocket,
 )
 from node.runtime.turns import BurstLimiter
+from node.sizes import render_size
 
 log = logging.getLogger(__name__)
 
@@ -554,7 +555,7 @@ def _failed(request: Request) -> Response:
 
 
 def _too_large(limit: int) -> _Refused:
-    return _Refused(http_error(413, f"a body may have {limit} bytes"))
+    return _Refused(http_error(413, f"a body may have {render_size(limit)}"))
 
 
 def peer_of(stream: trio.abc.Stream) -> tuple[str, bool]:

@@ -33,6 +33,7 @@ from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, unc
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, Unavailable, VolumeFiles
+from node.sizes import render_size
 from node.state.resources.volumes import is_folder
 from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
 
@@ -305,7 +306,7 @@ class VolumeTaskRun:
         name = "a snapshot" if is_kept_separately else f"snapshot {saved.snapshot_id[:8]}"
         warning = ", without files that went away or could not be read" if omission else ""
         warning += f" ({LIVE_WARNING})" if is_live else ""
-        self._results.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
+        self._results.append(f"{volume.title}: {name}, {render_size(saved.total_bytes_processed)}{warning}")
         if is_kept_separately:
             with suppress(ResticError):  # A repository that refuses this refuses to forget, too.
                 words = ("tag", "--remove", SCHEDULED, "--add", PARTIAL, saved.snapshot_id)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.installation.container import HOST_ROOT, IS_IMAGE
+from node.sizes import render_size
 from node.store.files import sync_directory
 
 STAGING = ".corral-restore-"
@@ -33,7 +34,8 @@ def make_staging(live: Path, mark: str, size: int) -> Path:
         if not old.name.startswith(f"{STAGING}{mark.partition('.')[0]}."):
             remove_staging(old)
     if (free := shutil.disk_usage(live.parent).free) < size + RESERVE_BYTES:
-        raise OSError(f"the snapshot has {size >> 20} MiB, and the disk only {free >> 20} MiB beside the present data")
+        needed, left = render_size(size), render_size(free)
+        raise OSError(f"the snapshot has {needed}, and the disk only {left} beside the present data")
     staging = live.parent / f"{STAGING}{mark}"
     staging.mkdir(mode=0o700)
     return staging
