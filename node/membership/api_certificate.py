@@ -101,7 +101,7 @@ class ActiveCertificate:
 
     def check(self, now: float) -> Finding:
         """Return a finding on whether clients can trust the certificate."""
-        what, advice = "API certificate", "see this node's log, and docs/operations on TLS for the API"
+        what, advice = "API certificate", "see this node's log, and TLS in docs/guides/install.md"
         why = f"; {self.problem}"[:500] if self.problem else ""
         if self.certificate is None:
             return Finding(what, "fail", f"there is none, and https does not work here{why}", advice)

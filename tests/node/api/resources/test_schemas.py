@@ -15,6 +15,7 @@ from tests.node.api.client import BASE, Client
 from tests.node.api.differences import CAPTURED, DIFFERENCES
 
 CONTRACT = Path(os.environ.get("CORRAL_RANCHER_CONTRACT", Path(__file__).parents[4] / "../shared/rancher-v1"))
+"""A folder with the `/v1/schemas` of a Rancher 1.0 server for each role. Without it, the comparisons are skipped."""
 
 
 def load(role: str) -> dict[str, Any]:
