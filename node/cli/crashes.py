@@ -32,6 +32,11 @@ START_TIMEOUT = 30.0
 
 It applies instead of CRASH_TIMEOUT, and is longer because a busy host is slow to start containers.
 """
+ERROR_TIMEOUT = 8.0
+"""Seconds that a container may stay in the error state before the wait for it fails.
+
+Its host retries meanwhile, and a registry outage may pass.
+"""
 MAX_RESTARTS = 3
 """Number of observed restarts at which a container counts as being in a crash loop."""
 LAST_LINES = 10
@@ -92,6 +97,8 @@ class CrashWatch:
     crashed: Json | None = None
     """A container that had exited at the last poll, or had restarted since the poll before."""
 
+    errors_since: dict[str, float] = field(default_factory=dict)
+    """Since when each container that its host cannot create or start has been failing, by id."""
     initially_stopped: set[tuple[str, int]] = field(default_factory=set)
     """Id and start count of containers that were not running when first seen; their exit status is from an old run."""
 
@@ -110,6 +117,11 @@ class CrashWatch:
         if crashed or any(count > before.get(each, 0) for each, count in starts.items()):
             self.changed_at = now
         self.starts = starts
+        self.errors_since = {row["id"]: self.errors_since.get(row["id"], now) for row in rows if fails_to_start(row)}
+
+    def unstartable(self, rows: Sequence[Json], now: float) -> Json | None:
+        """Return one of the last poll's `rows` that has been failing to start for ERROR_TIMEOUT, or None."""
+        return next((row for row in rows if now - self.errors_since.get(row["id"], now) >= ERROR_TIMEOUT), None)
 
     def is_steady(self, now: float, steady: float) -> bool:
         """Return whether no container has started or exited for `steady` seconds."""

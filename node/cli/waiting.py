@@ -23,7 +23,7 @@ from node.cli.crashes import (
 from node.cli.errors import CliError, NotConverged
 from node.cli.following import PollResult, follow
 from node.cli.names import REMOVAL_STATES, REMOVED_STATES, is_sidekick
-from node.cli.output import clean
+from node.cli.output import clean, message_of
 from node.cli.progress import NoDisplay, display_for
 from node.cli.session import ApiSession
 from node.cli.settings import WAIT_TIMEOUT
@@ -87,6 +87,8 @@ class GoalStatus:
     """Whether the goal only waits for containers to pass their health checks."""
     monitored: float = 0.0
     """Total seconds that a running upgrade spends observing its new containers; they are added to the timeout."""
+    is_upgrading: bool = False
+    """Whether `containers` are the new ones of an upgrade, which fails if one cannot start, as with a wrong image."""
 
 
 _IN_PROGRESS_VERBS = {
@@ -218,6 +220,7 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
         undo=undo,
         lacks_only_health=waits,
         monitored=_monitor_seconds(row),
+        is_upgrading=state == "upgrading",
     )
 
 
@@ -358,6 +361,9 @@ def _raise_crashes(
     is_over: bool,
 ) -> None:
     for goal, each, watch in zip(goals, statuses, watches, strict=True):
+        if each.is_upgrading and (row := watch.unstartable(each.containers, now)):
+            why = clean(f"{row['name']}: {message_of(row)}")
+            raise CliError(f"{goal.noun} {goal.name} cannot start", why, f"upgrade again with a correction{each.undo}")
         if watch.crashed is not None and (is_over or watch.has_crashed(now)):
             if cannot_run(watch.crashed):
                 has_twin = watch.crashed["exitCause"] == "twin"

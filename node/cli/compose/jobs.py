@@ -30,11 +30,6 @@ Json = dict[str, Any]
 
 STEADY_SECONDS = 1.0
 """Seconds that started containers must keep running before `run_jobs` succeeds; the default of --steady."""
-ERROR_TIMEOUT = 8.0
-"""Seconds that a container may stay in the error state before its job fails.
-
-Its host retries meanwhile, and a registry outage may pass.
-"""
 MAX_POLL_DUTY_CYCLE = 0.15
 """Largest fraction of the time that is spent in polling requests."""
 
@@ -67,8 +62,6 @@ class Job:
     """The service's status at the last poll."""
     watch: CrashWatch = field(default_factory=CrashWatch)
     """Detects crash loops among the service's containers."""
-    errors_since: dict[str, float] = field(default_factory=dict)
-    """When each container was first seen in the error state, by container id, on the `clock` of `run_jobs`."""
     health_reason: str = ""
     """The last reported reason for being unhealthy; saved because none is reported while a container is replaced."""
 
@@ -130,8 +123,6 @@ def _update_status(stack: RemoteStack, job: Job, now: float) -> None:
     job.watch.note(job.seen.containers, now)
     if job.seen.lacks_only_health and job.seen.reason:
         job.health_reason = job.seen.reason
-    broken = (str(row["id"]) for row in job.seen.containers if fails_to_start(row))
-    job.errors_since = {each: job.errors_since.get(each, now) for each in broken}
 
 
 def _advance(jobs: Sequence[Job]) -> None:
@@ -168,9 +159,7 @@ def _status(job: Job) -> str:
 def _culprit(job: Job, now: float) -> Json | None:
     if job.watch.has_crashed(now):
         return job.watch.crashed
-    return next(
-        (row for row in job.seen.containers if now - job.errors_since.get(row["id"], now) >= ERROR_TIMEOUT), None
-    )
+    return job.watch.unstartable(job.seen.containers, now)
 
 
 def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
@@ -182,7 +171,7 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
     for job in begun:
         if job.seen.error is not None and not job.is_done:
             raise CliError(f"service {job.name} failed", clean(job.seen.error), _advice(stack, job, jobs))
-    failing = [job for job in begun if job.watch.ended_at or job.errors_since]
+    failing = [job for job in begun if job.watch.ended_at or job.watch.errors_since]
     if any(not job.is_done and job not in failing and not _waits_for_others(stack, job) for job in begun):
         return
     for job in failing:

@@ -12,8 +12,8 @@ from node.cli.finding import find_running
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.commands import Batch, CancelUpgrade, ReportPull, RollBackUpgrade
-from node.model import ImageBuild, VolumeOptions
-from tests.fakes.states import launch, resolved
+from node.model import Container, ContainerStatus, ImageBuild, VolumeOptions
+from tests.fakes.states import launch, resolved, seen_as_wanted
 from tests.node.capabilities.images.test_builds import V1, V2
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -157,6 +157,20 @@ def test_upgrade_that_has_rolled_back_by_itself_fails_and_says_why(typed: Typed,
     assert "web/nginx runs its old containers again" in result.err
     assert "rolled back after 4 s: no host fits" in result.err
     assert "rolled back after 4 s" in typed("service", "ls").out
+
+
+def test_upgrade_to_an_image_that_no_host_gets_fails_without_waiting_for_the_timeout(
+    typed: Typed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cannot_pull(row: Container) -> ContainerStatus:
+        is_wrong = row.launch.image == "ngnix"
+        return ContainerStatus(status="error", message="ngnix cannot be pulled") if is_wrong else seen_as_wanted(row)
+
+    typed("service", "create", "web/nginx", "nginx:1.8", "--create-stack")
+    monkeypatch.setattr("tests.fakes.states.seen_as_wanted", cannot_pull)
+    monkeypatch.setattr("node.cli.crashes.ERROR_TIMEOUT", 0.0)
+    result = typed("service", "upgrade", "web/nginx", "ngnix", "--wait-timeout", "5")
+    assert (result.code, "ngnix cannot be pulled" in result.err, "service rollback" in result.err) == (1, True, True)
 
 
 def test_upgrade_keeps_the_fields_that_it_has_no_option_for(typed: Typed, served: Served) -> None:
