@@ -50,7 +50,14 @@ def host_status(host: Json, name: str) -> Json:
     if host.get("agentState") in UNREACHABLE_STATES:
         status = {**status, "phase": "down", "message": host.get("transitioningMessage") or "", "api": False}
     role = ("manager" if name == "swarm" else "control") if status["control"] else "worker"
-    return {"id": host["id"], "host": host.get("name") or host["hostname"], "role": role, **status}
+    title = host.get("name") or host["hostname"]
+    return {"id": host["id"], "host": title, "state": host["state"], "role": role, **status}
+
+
+def _lacks_controls(rows: Sequence[Json]) -> str:
+    """Return how many managers or control hosts are still to come; empty if there are enough to survive a failure."""
+    controls, active = sum(row["control"] for row in rows), sum(row["state"] == "active" for row in rows)
+    return f"only {controls} of 3 hosts manage it so far" if controls < 3 <= active else ""
 
 
 def not_ready_reason(rows: Sequence[Json]) -> str:
@@ -58,7 +65,11 @@ def not_ready_reason(rows: Sequence[Json]) -> str:
     if not rows:
         return "the environment has no hosts"
     waiting = [f"{clean(row['host'])}: {row['phase']}" for row in rows if row["phase"] != "ready"]
-    return ", ".join(waiting) or ("" if any(row["api"] for row in rows) else "no host serves its API")
+    return ", ".join(waiting) or (_lacks_controls(rows) if _is_served(rows) else "no host serves its API")
+
+
+def _is_served(rows: Sequence[Json]) -> bool:
+    return any(row["api"] for row in rows)
 
 
 def _advice(rows: Sequence[Json], name: str, environment: str) -> str:
@@ -89,7 +100,7 @@ def _wait(session: ApiSession, name: str) -> None:
 def _others(session: ApiSession, host: Json) -> list[Json]:
     hosts = session.client.list(f"/v1/projects/{host['accountId']}/hosts")
     others = (each for each in hosts if each["id"] != host["id"] and each["state"] not in REMOVED_STATES)
-    return [host_status(each, "") | {"state": each["state"]} for each in others]
+    return [host_status(each, "") for each in others]
 
 
 def _is_needed(session: ApiSession, host: Json) -> bool:
@@ -151,6 +162,7 @@ def status_command(name: str) -> click.Command:
         session.printer.rows(COLUMNS, rows)
         if why := not_ready_reason(rows):
             try_ = _advice(rows, name, clean(session.environment["name"]))
-            raise (NotConverged if waits else CliError)(f"{name} is not ready", why, try_)
+            what = f"{name} answers, but is degraded" if _is_served(rows) else f"{name} is not ready"
+            raise (NotConverged if waits else CliError)(what, why, try_)
 
     return status

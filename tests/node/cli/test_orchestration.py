@@ -41,6 +41,8 @@ def test_environment_is_made_with_its_choice_and_changes_it_while_empty(typed: T
 
 
 def test_status_tells_roles_and_problems_and_fails_until_all_is_ready(swarm: Typed, served: Served) -> None:
+    assert "only 1 of 3 hosts manage it" in swarm("swarm", "status").err
+    swarm("host", "deactivate", "h3")
     ready = swarm("swarm", "status", "--wait", "--json")
     assert (ready.code, [row["role"] for row in ready.json]) == (0, ["manager", "worker", "worker"])
     report(served, 2, "problem", message="it is in another swarm")
@@ -59,6 +61,7 @@ def test_status_gives_advice_that_fits_the_environment_and_a_dead_host(swarm: Ty
     assert "token create --env ci`" in swarm("swarm", "status", "--env", "ci").err
     served.replica.apply(MarkHostDown(id=2, why="test"))
     assert "problems --env Default`" in swarm("swarm", "status").err
+    assert "swarm answers, but is degraded" in swarm("swarm", "status").err
 
 
 def test_only_manager_is_removed_only_with_a_word_on_its_data(swarm: Typed, served: Served) -> None:
