@@ -22,6 +22,7 @@ from node.plan.engine_health import ENGINE_PROBLEM_TEXTS, FULL_DISK, is_engine_r
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.plan.tunnel_health import explain_tunnel
 from node.state.host_removal import lost_host_advice
+from node.state.resources.volumes import data_on_host
 from protocol.ids import NodeId
 
 
@@ -50,6 +51,9 @@ def outage_of(state: State, view: LocalView, host: Host, now: int, *, has_data: 
     if host.is_placeholder:
         advice = f"keep it off; restore its data: `node volume rescue {name} --to HOST`"
         advice += f"; or give that up: `node host rm {name} --lose-data`"
+        orchestration = state.environments[host.environment_id].orchestration
+        if orchestration != "cattle" and not data_on_host(state, host.id):  # It is kept for the orchestrator's objects.
+            advice = f"keep it off; run `node {orchestration} recover`, and then `node host rm {name}`"
         return _problem(host, "host-down", "critical", f"{name} was given up", advice, host.since or host.created)
     severity: Severity = "critical" if host.state == "active" else "warning"
     if not host.up or host.node in view.silent:

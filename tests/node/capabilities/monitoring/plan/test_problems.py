@@ -10,7 +10,7 @@ from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.cluster import DAY_MS
 from node.capabilities.monitoring.plan.problems.problem import LocalView, key_of_text
 from node.capabilities.monitoring.plan.problems.services import ROWS_PER_STEP, SLOW_MS
-from node.model import ClusterUpgrade, DomainCertificate, OrchestratorStatus, State, Wheel
+from node.model import DEFAULT_ENVIRONMENT_ID, ClusterUpgrade, DomainCertificate, OrchestratorStatus, State, Wheel
 from node.model.hosts import HostAlarm
 from node.state.jobs import ONE_OFF_LABEL
 from node.state.recovery import recovered_state
@@ -69,6 +69,15 @@ def test_host_that_is_kept_for_its_data_after_a_recovery_is_not_to_be_started() 
     found = problems_in(recovered_state(state, founder, Index(99), [host.node], 1, Random(1)), node=founder)[0]
     assert (found.what, found.severity) == (f"{host.name} was given up", "critical")
     assert f"`node volume rescue {host.name} --to HOST`" in found.advice
+
+
+def test_manager_that_was_given_up_without_volumes_is_not_to_be_rescued() -> None:
+    state = done(grown(3), c.UpdateEnvironment(id=DEFAULT_ENVIRONMENT_ID, orchestration="swarm"))
+    lost, status = state.hosts[1].node, OrchestratorStatus(phase="ready", is_control=True)
+    state = done(state, c.ReportOrchestrator(node=lost, status=status))
+    founder = state.hosts[2].node
+    found = problems_in(recovered_state(state, founder, Index(99), [lost], 1, Random(1)), node=founder)[0]
+    assert found.advice == "keep it off; run `node swarm recover`, and then `node host rm h1`"
 
 
 def test_advice_leads_to_a_log_only_if_there_is_one() -> None:
