@@ -149,7 +149,7 @@ def render_status(
         "Leader": str(leader or cluster.get("leader") or "none known"),
         "Overlay": f"{_info(host, 'corral.overlay')}, {overlay.get('network')} ({overlay.get('mode')})",
         "Engine": f"{_info(host, 'osInfo.dockerVersion')}, kernel {_info(host, 'osInfo.kernelVersion')}",
-        "Access": "open to everybody" if cluster.get("accessControl") == "open" else "by key",
+        "Access": "open to everybody" if cluster.get("accessControl") == "open" else "needs a key or a login",
         "Plain HTTP": _plain_http(str(own.get("address")), cluster),
         "CA": str(cluster.get("caDigest")),
         "Features": _features(cluster),

@@ -27,7 +27,7 @@ def test_status_names_cluster_environment_role_and_members(typed: Typed) -> None
     assert shown["Environment"] == "Default (1a5)"
     assert shown["Role"].startswith("leader, term 1")
     assert shown["Leader"] == "h1"
-    assert shown["Access"] == "by key"
+    assert shown["Access"] == "needs a key or a login"
     assert [line.split()[0] for line in result.out.splitlines() if "alive" in line] == ["h1", "h2", "h3"]
 
 
@@ -67,8 +67,8 @@ def test_hosts_are_listed_with_how_busy_they_are_unless_they_are_out_of_reach(ty
     served.replica.apply(MarkHostDown(id=2, why="test"))
     titles, busy, away, unknown = (re.split(r"  +", line) for line in typed("host", "ls").out.splitlines())
     shown = slice(titles.index("LOAD / CPUS"), titles.index("DISK") + 1)
-    assert busy[shown] == ["0.50 / 2", "1.0 GiB / 4.0 GiB", "75.0 GiB / 100.0 GiB"]
-    assert away[shown] == ["-- / 2", "-- / 4.0 GiB", "-- / 100.0 GiB"]
+    assert busy[shown] == ["0.50 / 2", "1.0 GiB / 4.0 GiB", "75.0 GiB / 100 GiB"]
+    assert away[shown] == ["-- / 2", "-- / 4.0 GiB", "-- / 100 GiB"]
     assert unknown[shown] == ["0.50 / --", "1.0 GiB / 4.0 GiB", "-- / --"]
     assert "io.rancher" not in " ".join(busy)
 

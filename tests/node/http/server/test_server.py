@@ -96,7 +96,7 @@ async def test_server_refuses_a_declared_body_that_is_too_large_without_continue
     async with connected() as stream:
         answer = await ask(stream, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2049\r\nExpect: 100-continue\r\n\r\n")
     assert answer.startswith("HTTP/1.1 413")
-    assert json.loads(body_of(answer))["detail"] == "a body may have 2048 bytes"
+    assert json.loads(body_of(answer))["detail"] == "a body may have 2.0 KiB"
 
 
 async def test_server_refuses_a_chunked_body_that_grows_too_large(autojump_clock: MockClock) -> None:
