@@ -1,5 +1,6 @@
 """A pytest plugin that fails each skip whose reason is not listed here, so that a green run has run its tests."""
 
+import os
 from collections.abc import Generator
 from typing import TypeVar
 
@@ -16,6 +17,8 @@ ALLOWED = (
     "`docker` lacks the plugin buildx",
 )
 """How the allowed reasons begin.  Each is a property of the machine that scripts/test cannot change."""
+NEEDS_ROOT = "needs root"
+"""How the reason begins of a test that only other users may skip."""
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
@@ -35,6 +38,6 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 def _judged(report: Report) -> Report:
     if report.skipped and isinstance(report.longrepr, tuple):
         reason = report.longrepr[2].removeprefix("Skipped: ")
-        if not reason.startswith(ALLOWED):
+        if not reason.startswith(ALLOWED) and not (reason.startswith(NEEDS_ROOT) and os.geteuid() != 0):
             report.outcome, report.longrepr = "failed", f"{reason} (tests/skips.py does not allow this skip)"
     return report

@@ -20,7 +20,7 @@ DISK_MB = 300
 LEFT = 8 * 1024 * 1024
 """Room for many changes, and for no snapshot."""
 needs_root = pytest.mark.skipif(
-    os.geteuid() != 0 or shutil.which("unshare") is None, reason="only root may give a process a small disk of its own"
+    os.geteuid() != 0 or shutil.which("unshare") is None, reason="needs root to give a process a small disk"
 )
 
 

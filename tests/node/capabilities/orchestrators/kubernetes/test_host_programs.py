@@ -91,7 +91,7 @@ find . -mindepth 1 | sort
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="it mounts")
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount")
 def test_removal_reaches_neither_the_files_nor_the_mounts_of_a_volume(tmp_path: Path) -> None:
     words = ["unshare", "--mount", "sh", "-ec", _MOUNTED, sys.executable]
     left = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=True).stdout.split()
