@@ -34,6 +34,7 @@ from node.installation.trial import PASSED
 from node.ports import EngineError
 from node.runtime.error_groups import first_error
 from node.runtime.errors import CannotRunError
+from node.runtime.footprint import reduce_footprint
 from node.runtime.logs import name_error, set_up
 from node.runtime.sd_notify import feed_watchdog, report_start
 from node.runtime.watchdog import Watchdog
@@ -62,6 +63,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """
     chosen = _parser().parse_args(arguments)
     _raise_file_limit()
+    reduce_footprint()
     set_up(chosen.log_format, level=chosen.log_level.upper())
     folder = DataFolder(chosen.data_dir)
     why: str | None = None
