@@ -68,8 +68,8 @@ FREED_AT_ONCE = 50
 """Number of cached results of an outdated state that are freed before other tasks get to run."""
 SMALL_PAGE_BYTES = 64 * 1024
 """Largest JSON response that is turned into HTML for browsers in the event loop; larger ones use a thread."""
-Answer = tuple[int, Json | Response]
-"""An HTTP status with either a JSON body or a complete response, such as a file."""
+Answer = tuple[int, Json | bytes | Response]
+"""An HTTP status with a JSON body, which may be serialized already, or with a complete response, such as a file."""
 OtherApi = Callable[[Call, Request, str], Awaitable[Response]]
 """Handler of another API, such as the catalog, for authenticated requests; the last argument is the HTTP method."""
 
@@ -239,6 +239,8 @@ class Api:
         if isinstance(body, Response):
             exchange.is_html = False
             return body
+        if isinstance(body, bytes):
+            return _json(status, body)
         may_be_large = "data" in body or "include" in query
         return _json(status, await encode_in_pieces(body) if may_be_large else msgspec.json.encode(body))
 
@@ -465,7 +467,7 @@ def _is_project(path: ResourcePath) -> bool:
     return path.scope is None and (path.type or "").lower() in ("projects", "project")
 
 
-async def _read(call: Call, definition: Definition, path: ResourcePath, params: Params) -> Json | Response:
+async def _read(call: Call, definition: Definition, path: ResourcePath, params: Params) -> Json | bytes | Response:
     if definition.refresh is not None and path.link is None:
         await definition.refresh(call, path.id)
     if path.id is None:

@@ -4,7 +4,7 @@ Slow computations pause for other tasks (node.runtime.checkpoints); requests tha
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Hashable, Iterator, Mapping, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import Any, TypeVar
@@ -48,6 +48,11 @@ class Index:
     def __init__(self, state: State, other: "Index | None" = None) -> None:
         """Index `state`, reusing the lookups of `other` for the tables that both states share."""
         self.state = state
+        self.version = object()
+        """Stands for `state` in the keys of `serialized`, without keeping it in memory."""
+        self.serialized: dict[Hashable, bytes] = {} if other is None else other.serialized
+        """The cache of node.api.resources.caching.  Each index takes it over empty, so that one bound covers all."""
+        self.serialized.clear()
         self._tables: dict[Table, _TableIndex] = {} if other is None else dict(other._tables)
         for table in TABLES:
             rows = getattr(state, table)

@@ -20,6 +20,7 @@ from node.api.calls.ids import parse_id
 from node.api.calls.times import parse_date
 from node.api.definitions import definition_of_row
 from node.api.definitions.definition import Definition, Field, Values
+from node.api.resources.caching import serialize
 from node.api.resources.output import (
     Json,
     ResourceWriter,
@@ -81,8 +82,11 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
     includes = list(dict.fromkeys(values_named(params, "include")))
     writer, data = ResourceWriter(is_list=True), []
     async for row in with_checkpoints(page, RENDERED_AT_A_TIME):
-        resource = await render_with_includes(call, definition, row, includes, writer, only=only)
-        data.append(writer.count(await encode_in_pieces(resource)) if includes else writer.write(resource))
+        if includes:
+            resource = await render_with_includes(call, definition, row, includes, writer, only=only)
+            data.append(writer.count(await encode_in_pieces(resource)))
+        else:
+            data.append(writer.count(serialize(call, definition, row, only)))
     return {
         "type": "collection",
         "resourceType": definition.id,
@@ -125,9 +129,7 @@ async def render_with_includes(
     `writer` enforces the response's size limit. `only` names the fields to render; None renders all.
     """
     resource = render(call, definition, row, only=only)
-    if includes:
-        resource |= await embed(call, definition_of_row(row, definition), row, includes, writer)
-    return resource
+    return resource | await embed(call, definition_of_row(row, definition), row, includes, writer)
 
 
 def values_named(params: Params, wanted: str) -> list[str]:

@@ -18,6 +18,7 @@ from node.api.calls.ids import format_id
 from node.api.definitions import BY_ID, definition_for_changes, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Effect, File, Input
 from node.api.definitions.rights import ACTIONS_FOR_ALL_ROLES, may_act
+from node.api.resources.caching import serialize
 from node.api.resources.inputs import read_input
 from node.api.resources.listing import Params, list_rows, render_with_includes, values_named
 from node.api.resources.output import (
@@ -109,14 +110,14 @@ async def read_collection(call: Call, definition: Definition, params: Params) ->
     return await list_rows(call, definition, rows, params, call.urls.collection(definition.plural))
 
 
-async def read_one(call: Call, definition: Definition, text: str, params: Params) -> Json:
-    """Handle GET /TYPE/ID: return one resource, shaped by the query parameters `fields` and `include`."""
+async def read_one(call: Call, definition: Definition, text: str, params: Params) -> Json | bytes:
+    """Handle GET /TYPE/ID: return one resource or its JSON, shaped by the query parameters `fields` and `include`."""
     require_permission(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     only = chosen_fields(call, definition, values_named(params, "fields"))
     if includes := values_named(params, "include"):
         return await render_with_includes(call, definition, row, includes, ResourceWriter(), only=only)
-    return render(call, definition, row, only=only)
+    return serialize(call, definition, row, only)
 
 
 async def read_link(call: Call, definition: Definition, text: str, name: str, params: Params) -> Json | Response:
