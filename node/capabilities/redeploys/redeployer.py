@@ -29,6 +29,8 @@ from node.state.tables.releases import MAX_LOG_LINE, MAX_LOG_LINES
 
 BUSY_POLL_INTERVAL = 0.25
 IDLE_INTERVAL = 60.0
+MIN_IDLE_INTERVAL = 0.1
+"""Least seconds between two rounds while no stack is busy: each round reads all stacks, on every host."""
 LOG_TIMEOUT = 3.0
 """Seconds by which reading the log of a failed container may delay the rollback."""
 
@@ -64,7 +66,10 @@ class Redeployer:
                     await self._advance_release(stack_id)
                     await self._step(stack_id)
                 await trio.lowlevel.checkpoint()
-            await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if busy else IDLE_INTERVAL)
+            if busy:
+                await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL)
+            else:
+                await self.wakeup.wait(at_most=IDLE_INTERVAL, min_interval=MIN_IDLE_INTERVAL)
 
     def _plan_release(self, stack_id: int) -> tuple[Release, ReleaseStep] | None:
         state = self.replica.state
