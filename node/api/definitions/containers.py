@@ -5,6 +5,7 @@ In the API, a stack is an `environment`, and an environment is a `project` or `a
 """
 
 from collections.abc import Iterator
+from typing import get_args
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -46,7 +47,7 @@ from node.state.protection import privileges_of
 from node.state.resources.volume_claims import why_held
 from node.state.rules.published import mapping_text, wanted_ports
 from node.state.tables.drains import is_past_drain_deadline, with_effective_desired
-from node.state.tables.health import container_health
+from node.state.tables.health import HealthState, container_health
 from node.state.units import resolve_sidekick_name
 
 
@@ -275,7 +276,7 @@ CONTAINER = Definition(
             "enum",
             NULLABLE,
             max_length=128,
-            options=("healthy", "unhealthy", "updating-healthy", "updating-unhealthy", "initializing"),
+            options=(*get_args(HealthState), "updating-healthy", "updating-unhealthy"),
         ),
         "hostPrivileges": define(
             "array[string]",

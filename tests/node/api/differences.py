@@ -66,6 +66,7 @@ DIFFERENCES = (
     (r"container actions extra kill", "ends a container at once, whatever its stopTimeout"),
     (r"type dnsLookup(Input)?|container actions extra lookup", "looks up a name as the container does"),
     (r"(container|instance|virtualMachine) field state\.options", "a paused container is shown as paused"),
+    (r"container field healthState\.options", "a container is `reinitializing` after a restart"),
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"service field extra backup|volume field extra lastBackup", "the schedule of backups, and the last one"),

@@ -534,7 +534,7 @@ export interface Container extends Resource {
   readonly healthIntervalMillis: number | null;
   readonly healthRetries: number | null;
   readonly healthStartPeriodMillis: number | null;
-  readonly healthState: "healthy" | "unhealthy" | "updating-healthy" | "updating-unhealthy" | "initializing" | null;
+  readonly healthState: "initializing" | "reinitializing" | "healthy" | "unhealthy" | "updating-healthy" | "updating-unhealthy" | null;
   readonly healthTimeoutMillis: number | null;
   readonly hostId: string | null;
   readonly hostPrivileges: readonly string[];
