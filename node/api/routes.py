@@ -6,6 +6,10 @@ each handler does its own authentication.
 
 from functools import cache
 
+import msgspec
+import trio
+
+from node.api.calls.call import Call
 from node.api.definitions.settings import DOWNLOADS
 from node.api.definitions.webhooks import PATH as WEBHOOKS
 from node.api.downloads import handle_download
@@ -13,7 +17,8 @@ from node.api.pages.assets import handle_asset
 from node.api.pages.ui import with_web_ui
 from node.api.v1 import Api, OtherApi
 from node.auth.browser_logins import PATH as LOGIN
-from node.http.server.messages import Handler, Relay, Tunneller
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import Handler, Relay, Request, Response, Tunneller
 from node.http.server.routing import PathRoute, Routes
 
 
@@ -38,6 +43,23 @@ def _metrics(api: Api) -> Handler:
     return lambda request: load()(request)
 
 
+def _openapi(api: Api) -> Handler:
+    one_at_a_time = trio.CapacityLimiter(1)
+
+    @cache
+    def load() -> bytes:
+        from node.api.resources.openapi import build_document
+
+        return msgspec.json.encode(build_document())
+
+    async def answer(call: Call, request: Request, method: str) -> Response:
+        if method != "GET":
+            raise ApiError("Method not allowed", headers=(("Allow", "GET"),))
+        return Response(200, await api.context.offload(load, limiter=one_at_a_time), (("Content-Type", JSON),))
+
+    return lambda request: api.handle(request, answer)
+
+
 def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrators: Relay | None = None) -> Routes:
     """Return the table with everything that a node serves.
 
@@ -46,6 +68,7 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrator
     """
     return Routes(
         PathRoute("/v1", api.handle, upgrade=api.upgrade),
+        PathRoute("/v1/openapi.json", _openapi(api)),
         PathRoute(LOGIN, api.answer_login),
         PathRoute("/v1/container-proxy", tunnel=container_proxy),
         PathRoute("/r", relay=orchestrators),

@@ -235,6 +235,8 @@ class Api:
             params = [(name, value) for name, value in params if value and name != "fields"]
         headers["X-API-Schemas"] = call.urls.collection("schemas")
         headers["X-API-Account-Id"] = format_id("project", call.scope or caller.account_id) or ADMIN_ACCOUNT
+        if path.action is not None and method != "POST":
+            raise ApiError("Method not allowed", "an action is run with POST")
         status, body = await self._dispatch(exchange, call, path, method, params)
         if isinstance(body, Response):
             exchange.is_html = False
@@ -400,7 +402,7 @@ class Api:
         if (wanted := request.header("if-match")) is not None and path.id is not None:
             check_revision(call, definition, methods.find_row(call, definition, path.id), wanted)
         data = parse_body(request, list(params))
-        action = next((value for name, value in params if name == "action"), None)
+        action = path.action or next((value for name, value in params if name == "action"), None)
         assert exchange.audited is not None
         planned = _plan(call, exchange.audited, definition, data, action)
         _check_has_plan(call, planned)

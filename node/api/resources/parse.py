@@ -34,7 +34,7 @@ _NO_TYPES = ("scripts",)
 
 
 class ResourcePath(msgspec.Struct, frozen=True):
-    """A parsed path: `[/v1][/projects/SCOPE][/TYPE[/ID[/LINK]]]`."""
+    """A parsed path: `[/v1][/projects/SCOPE][/TYPE[/ID[/LINK]]]`, or with `/actions/NAME` in place of the link."""
 
     version: str | None = None
     scope: str | None = None
@@ -43,6 +43,8 @@ class ResourcePath(msgspec.Struct, frozen=True):
     id: str | None = None
     link: str | None = None
     """The name of a relationship of the resource, such as `instances` in `/v1/hosts/1h1/instances`."""
+    action: str | None = None
+    """The NAME of `/actions/NAME`, an alias of `?action=NAME`: OpenAPI cannot tell operations apart by their query."""
 
 
 def parse_path(path: str) -> ResourcePath:
@@ -62,6 +64,8 @@ def parse_path(path: str) -> ResourcePath:
     scope = None
     if len(rest) >= 3 and rest[0].lower() in ("projects", "project") and _is_scoped(rest[2]):
         scope, rest = rest[1], rest[2:]
+    if len(rest) == 4 and all(rest) and rest[2].lower() == "actions":
+        return ResourcePath("v1", scope, rest[0], rest[1], action=rest[3])
     if len(rest) > 3 or not all(rest):
         raise ApiError("Not Found")
     type_, identity, link = (*rest, None, None, None)[:3]
