@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.lablib import procs
+from scripts.lablib import cgroups, procs
 from scripts.lablib.errors import LabError
 from scripts.lablib.layout import Layout
 
@@ -94,7 +94,13 @@ class Space:
             # all in its PID namespace are gone and waited for.
             for pid in network.members():
                 procs.send(pid, signal.SIGKILL)
-            if not procs.wait_until(lambda: not (procs.is_alive(self.holder) or network.members()), timeout=30):
+
+            def has_ended() -> bool:
+                # Only after SIGKILL, so that a paused container does not run again.
+                cgroups.thaw_tree(self.layout.cgroup, self.host)
+                return not (procs.is_alive(self.holder) or network.members())
+
+            if not procs.wait_until(has_ended, timeout=30):
                 raise LabError(f"{self.host}: a process survives SIGKILL, the kernel's log (dmesg) may say why")
 
 

@@ -213,6 +213,7 @@ def test_lose_drops_about_its_share_until_set_to_nothing(lab: Lab) -> None:
 
 def test_kill_ends_all_of_a_host_at_once_and_start_boots_it(lab: Lab) -> None:
     lab.exec("h2", ["docker", "run", "-d", "--name", "again", "--restart=always", "-p", "8080:80", "nginx:1.8-alpine"])
+    lab.exec("h2", ["sh", "-c", "docker run -d --name paused nginx:1.8-alpine && docker pause paused"])
     lab.exec("h2", ["sh", "-c", "ip link add left-over type bridge; echo kept >/var/lib/corral/kept"])
     with procs.Namespace(procs.holders(lab.layout.name)["h2"], "net") as network:
         assert network.members()
@@ -227,7 +228,7 @@ def test_kill_ends_all_of_a_host_at_once_and_start_boots_it(lab: Lab) -> None:
     assert lab.exec("h2", ["cat", "/var/lib/corral/kept"]).stdout == "kept\n"
     assert lab.exec("h2", ["ip", "link", "show", "left-over"], check=False).returncode == 1
     assert procs.wait_until(lambda: lab.status()[1].containers == 1, timeout=10 + SLACK, step=0.2)
-    lab.exec("h2", ["docker", "rm", "-f", "again"])
+    lab.exec("h2", ["docker", "rm", "-f", "again", "paused"])
 
 
 def test_kill_says_no_goodbye_to_peers(lab: Lab, tmp_path: Path) -> None:
