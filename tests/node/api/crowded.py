@@ -48,6 +48,9 @@ def crowded(state: State) -> State:
             for copy in range(1, places[table]):
                 number = firsts[table] + place * places[table] + copy
                 made[table][number] = _copy(row, number, copy, tables, places, firsts)
+    # The git source of a stack has the id of that stack.
+    sources = zip(made["stacks"], made["git_sources"].values(), strict=False)
+    made["git_sources"] = {number: msgspec.structs.replace(source, id=number) for number, source in sources}
     return msgspec.structs.replace(state, **made, next_ids=dict.fromkeys(state.next_ids, 10**6))
 
 
