@@ -69,10 +69,16 @@ def _uneven(what: str, ours: Any, theirs: Any) -> list[str]:
     ]
 
 
-async def test_schemas_differ_from_the_captured_ones_only_where_there_is_a_reason() -> None:
+@pytest.fixture
+def captured() -> dict[str, dict[str, Any]]:
+    """The captured schemas by role. It is a fixture since a skip inside trio loses its reason."""
+    return {role: load(role) for role in ("admin", "project")}
+
+
+async def test_schemas_differ_from_the_captured_ones_only_where_there_is_a_reason(captured: dict[str, Any]) -> None:
     used = set()
-    for role in ("admin", "project"):
-        found = differences(await generated(role), load(role))
+    for role, theirs in captured.items():
+        found = differences(await generated(role), theirs)
         reasons = {line: [reason for reason, _ in DIFFERENCES if re.fullmatch(reason, line)] for line in found}
         assert [line for line, matching in reasons.items() if not matching] == [], role
         used |= {reason for matching in reasons.values() for reason in matching}
