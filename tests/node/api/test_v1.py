@@ -335,6 +335,7 @@ async def test_cluster_tells_what_this_node_knows() -> None:
         {
             "type": "clusterMember",
             "address": "10.0.0.1",
+            "apiPort": 8080,
             "featureLevel": 2,
             "heardAgo": 0,
             "hostId": "1h1",

@@ -267,7 +267,7 @@ def test_variables_that_other_members_can_have_set_do_not_shape_a_balancer(compo
     stack = post(served, "environments", {"name": "shop", "environment": {"LINE": "maxconn 9"}})
     text = "lb: {image: rancher/load-balancer-service, load_balancer_config: {haproxy_config: {global: $LINE}}}"
     write(text)
-    assert "is a load balancer" in compose("up -d").err
+    assert "can have set LINE" in compose("up -d").err
     assert "can have set LINE" in refusal(served, text)
     post(served, f"environments/{stack['id']}?action=upgrade", {"dockerCompose": text, "environment": {"LINE": "a"}})
     assert services(served)["lb"].balancer == BalancerConfig(custom_global="a")

@@ -284,7 +284,7 @@ def test_data_in_an_anonymous_volume_ends_start_first_before_and_during_an_upgra
 def test_service_that_waits_for_its_data_advises_what_is_safe_first() -> None:
     state = after(shop(scale=1, launch=replace(PG, requested_host_id=3)))
     state = after(done(state, c.RemoveService(id=1)), c.SetHostState(id=3, state="inactive"), replace(AGAIN, launch=PG))
-    assert ": activate it or see Volumes" in (state.services[2].message or "")
+    assert ": activate it or see docs/concepts/volumes.md" in (state.services[2].message or "")
 
 
 @pytest.mark.parametrize(
