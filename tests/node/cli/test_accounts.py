@@ -100,7 +100,7 @@ def test_key_that_is_typed_wins_over_the_session(people: People, config: Path) -
 @pytest.mark.parametrize("where", ["socket", "url"])
 def test_login_needs_a_context_to_keep_the_session_in(people: People, served: Served, where: str) -> None:
     place = {"socket": str(served.socket), "url": served.url}[where]
-    assert "node ctx add" in people("login", "root", "--password-stdin", f"--{where}", place, code=1)
+    assert "`node login URL`" in people("login", "root", "--password-stdin", f"--{where}", place, code=1)
 
 
 def test_wrong_password_is_told_from_a_missing_key(people: People) -> None:
@@ -111,7 +111,7 @@ def test_wrong_password_is_told_from_a_missing_key(people: People) -> None:
 def test_login_says_when_nobody_can(served: Served, typed: Typed) -> None:
     typed("ctx", "add", "lab", "--url", served.url)
     result = typed("login", "root")
-    assert (result.code, "access-control status" in result.err) == (1, True)
+    assert (result.code, "`node access-control enable`" in result.err) == (1, True)
 
 
 def test_accounts_are_listed_with_logins_and_removed(people: People, typed: Typed, served: Served) -> None:
