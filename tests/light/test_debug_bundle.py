@@ -25,7 +25,7 @@ def forms(secret: str) -> set[bytes]:
     return found
 
 
-def plant(node: LightNode) -> list[str]:
+def plant(node: LightNode, folder: Path) -> list[str]:
     """Return the canaries, and the secrets that the cluster has made."""
 
     def post(path: str, body: dict[str, Any], method: str = "POST") -> Any:
@@ -60,7 +60,7 @@ def plant(node: LightNode) -> list[str]:
     registry = post(f"{PROJECT}/registries", {"serverAddress": "registry.example"})["id"]
     login = {"publicValue": CANARY, "secretValue": CANARY, "email": f"{CANARY}@example.com"}
     post(f"{PROJECT}/registrycredentials", {"registryId": registry, **login})
-    post(f"{PROJECT}/backuprepositories", {"location": f"/{CANARY}", "password": CANARY})
+    post(f"{PROJECT}/backuprepositories", {"location": str(folder / CANARY), "password": CANARY})
     receiver = post("/v1/alertreceivers", {"name": "chat", "url": f"http://127.0.0.1:9/{CANARY}"})
     node.ask("POST", f"/v1/alertreceivers/{receiver['id']}?action=test")
     post("/v1/alertsilences", {"seconds": 60, **said})
@@ -76,7 +76,7 @@ def plant(node: LightNode) -> list[str]:
 
 def test_bundle_has_all_hosts_and_no_canary(light: LightCluster, tmp_path: Path) -> None:
     first, second = light.found(), light.join()
-    secrets, file, there = plant(first), tmp_path / "all.zip", ("--socket", str(first.run / "api.sock"))
+    secrets, file, there = plant(first, tmp_path), tmp_path / "all.zip", ("--socket", str(first.run / "api.sock"))
     assert first.ask("POST", "/v1/clusters/cluster?action=debugbundle").status == 401
     ran = run_node("debug", "bundle", str(file), *there)
     assert ran.code == 0, ran.err

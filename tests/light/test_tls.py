@@ -13,6 +13,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from node.membership.api_certificate import ActiveCertificate
 from protocol.pki import certificate_from_der, names_of
 from scripts.lightlib.cluster import CLUSTER, ROOT, LightCluster, LightNode, eventually, run_node
@@ -114,6 +116,8 @@ def test_certificate_of_the_operators_is_shown_until_it_is_taken_back(light: Lig
 @contextmanager
 def network(folder: Path) -> Iterator[list[str]]:
     """A network namespace with one address; yields what runs a command in it."""
+    if os.geteuid() != 0:
+        pytest.skip("needs root for a network namespace")
     ready = folder / "ready"
     script = f'ip link set lo up && ip addr add {ELSEWHERE}/32 dev lo && touch "$0" && exec sleep 600'
     with subprocess.Popen(["unshare", "--net", "sh", "-c", script, str(ready)]) as holder:

@@ -17,6 +17,7 @@ from protocol.ids import NodeId, new_node_id
 from protocol.join import Endpoint, encode_join_info
 from protocol.pki import ca_digest
 from protocol.tokens import new_join_token, render_token
+from tests.fakes.loopback import free_port
 from tests.node.peers.certificates import authority, ca_pem, credentials_of
 from tests.protocol.test_join import INFO, KERNEL
 
@@ -97,7 +98,7 @@ async def test_authority_that_somebody_appends_to_the_clusters_is_not_trusted(tm
         with pytest.raises(JoinRefusedError, match="peer port answers"), trio.fail_after(20):
             await join_cluster(
                 Folders(tmp_path / "data", tmp_path),
-                replace(JOINING, api_port=1, peer_port=2),
+                replace(JOINING, api_port=free_port(), peer_port=free_port()),
                 url="http://h1:8080",
                 token_text=token,
                 fetch=fetch,

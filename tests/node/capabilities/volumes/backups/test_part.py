@@ -38,7 +38,10 @@ from tests.fakes.states import node_id
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
 from tests.node.state.tables.test_volume_backups import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
 
-pytestmark = pytest.mark.tier(2)
+pytestmark = [
+    pytest.mark.tier(2),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root for the mounts that confine restic"),
+]
 
 
 @dataclass
