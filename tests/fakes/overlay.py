@@ -1,6 +1,6 @@
 """An overlay that works on a host in memory: the same plans and reports, no kernel."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 import trio
@@ -51,6 +51,11 @@ class OverlayInMemory:
             await trio.sleep_forever()
         finally:
             self._wakes.remove(wake)
+
+    async def measure_paths(self, gateways: Iterable[str], tunnel_mtu: int) -> dict[str, int]:
+        """Send nothing, and so find that no peer answers."""
+        await trio.lowlevel.checkpoint()
+        return {}
 
     async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport:
         """Find a host that has all that an overlay needs, without WireGuard in its kernel."""

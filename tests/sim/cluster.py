@@ -61,12 +61,17 @@ LIMITS = Limits(keep_entries=20)
 
 
 def run_seeded(seed: int, main: Callable[[], Awaitable[None]]) -> None:
-    """Run `main` in virtual time, every choice of the scheduler drawn from `seed`.  It may use no thread."""
+    """Run `main` in virtual time, every choice of the scheduler drawn from `seed`.  It may use no thread or socket."""
     trio_run._r.seed(seed)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
         patch.setattr("trio._threads.start_thread_soon", _refuse_thread)
+        patch.setattr("trio.socket.socket", _refuse_socket)
         trio.run(main, clock=MockClock(autojump_threshold=0))
+
+
+def _refuse_socket(*arguments: object) -> None:
+    raise AssertionError(f"a real socket {arguments} would reach this machine's network, and vary the runs of a seed")
 
 
 def _refuse_thread(work: object, deliver: object, name: str | None = None) -> None:

@@ -18,7 +18,7 @@ import trio
 from pyroute2 import IPRoute, NetlinkError
 
 from node.installation.container import on_host
-from node.network.overlay import firewall, netlink, wireguard
+from node.network.overlay import firewall, netlink, path_mtu, wireguard
 from node.network.overlay.probe import probe_host
 from node.plan.host.overlay import (
     OverlayLeftovers,
@@ -155,6 +155,10 @@ class Overlay:
             for family, groups in WATCHED.items():
                 await nursery.start(_watch_family, family, groups, wake, quiet)
             task_status.started()
+
+    async def measure_paths(self, gateways: Iterable[str], tunnel_mtu: int) -> dict[str, int]:
+        """Ping the peers, and return the path MTU in bytes by overlay address, for those that answer."""
+        return await path_mtu.measure_paths(gateways, tunnel_mtu)
 
     async def find_traces(self) -> OverlayLeftovers:
         """Return what an earlier node left of its overlay on this host; change nothing."""

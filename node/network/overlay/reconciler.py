@@ -13,7 +13,6 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.model import Host, State, host_of_node
-from node.network.overlay.path_mtu import measure_paths
 from node.parts import Part
 from node.plan.host.overlay_model import OverlayReport, gateway_of
 from node.plan.host.peers import render_overlay
@@ -150,7 +149,7 @@ class OverlayLoop:
         while True:
             await self._new_peers.wait(at_most=MEASURE_INTERVAL, debounce=RETRY_AFTER)
             _, mtu = self.facts()
-            found = await measure_paths(self._gateways, mtu) if mtu else {}
+            found = await self.overlay.measure_paths(self._gateways, mtu) if mtu else {}
             for gateway, size in found.items():
                 if size != self.path_mtus.get(gateway, mtu):
                     log.info("the path MTU to %s is %d, that of the tunnel %d", gateway, size, mtu)
