@@ -1,1 +1,4 @@
-"""Converts compose files to services and back.  Pure: callers supply files and variables.  See reference/compose.md."""
+"""Converts compose files to services and back.  Pure: callers supply files and variables.
+
+See docs/reference/compose.md.
+"""

@@ -1,4 +1,6 @@
-"""The table of all compose keys, and how each is supported.  The table in reference/compose.md is generated from it.
+"""The table of all compose keys, and how each is supported.
+
+The table in docs/reference/compose.md is generated from it.
 
 Parsers access mappings only through `read_keys`, so no key is dropped silently.
 """

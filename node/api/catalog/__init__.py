@@ -1,1 +1,4 @@
-"""`/v1-catalog`: the templates of all sources, as Rancher's clients read them (reference/api.md, "Other endpoints")."""
+"""`/v1-catalog`: the templates of all sources, as Rancher's clients read them.
+
+See docs/reference/api.md, "Other endpoints".
+"""

@@ -1,4 +1,7 @@
-"""The API resource `secondFactor`: TOTP for accounts that have a password (guides/access.md, "A second factor")."""
+"""The API resource `secondFactor`: TOTP for accounts that have a password.
+
+See docs/guides/access.md, "A second factor".
+"""
 
 from node.api.calls.access import Access, login_of
 from node.api.calls.call import Call

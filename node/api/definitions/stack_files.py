@@ -1,4 +1,6 @@
-"""Builds the commands that create or upgrade a stack from `dockerCompose` and `rancherCompose` (reference/compose.md).
+"""Builds the commands that create or upgrade a stack from `dockerCompose` and `rancherCompose`.
+
+The format is in docs/reference/compose.md.
 
 The files are parsed first, and all services go into one Raft command, so an error changes nothing.  Every node applies
 that command without pausing, so the MAX_ constants bound the work per stack.  The files can use the stack's variables,

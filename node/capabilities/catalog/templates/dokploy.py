@@ -1,4 +1,6 @@
-"""Converts the application templates of Dokploy, another PaaS, to Rancher's catalog format (reference/templates.md).
+"""Converts the application templates of Dokploy, another PaaS, to Rancher's catalog format.
+
+See docs/reference/templates.md.
 
 A template is `blueprints/NAME/` with a compose file, and a `template.toml` that has variables, domains and files. The
 parameter `files` has the whole repository's contents by path. Pure.

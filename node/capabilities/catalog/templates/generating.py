@@ -1,4 +1,6 @@
-"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]` (reference/templates.md). Pure.
+"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]`. Pure.
+
+See docs/reference/templates.md.
 
 A *question* is a variable of an application template, which the user fills in at launch.
 """
