@@ -604,6 +604,8 @@ class MountingContainer(msgspec.Struct, frozen=True):
     is_paused: bool
     is_foreign: bool = False
     """Whether something other than this cluster has created the container."""
+    sources: tuple[str, ...] = ()
+    """The volumes and folders of the matching mounts. A folder may lie above or below the given one."""
 
 
 class VolumeFiles(Protocol):

@@ -51,15 +51,21 @@ class DockerVolumeFiles:
         found = []
         for row in rows:
             mounts = [
-                each
+                (source, each["RW"])
                 for each in row.get("Mounts") or ()
                 for source, _ in read_mounts([f"{each.get('Name') or each.get('Source')}:/a"])
                 if any(overlap(source, name) for name in names)
             ]
             if mounts:
-                writes, title = any(each["RW"] for each in mounts), "".join(row["Names"][:1]).lstrip("/")
-                is_foreign = (row.get("Labels") or {}).get(OWNER_LABEL) != self.cluster_id
-                found.append(MountingContainer(row["Id"], title, writes, row["State"] == "paused", is_foreign))
+                container = MountingContainer(
+                    external_id=row["Id"],
+                    name="".join(row["Names"][:1]).lstrip("/"),
+                    writes=any(writes for _, writes in mounts),
+                    is_paused=row["State"] == "paused",
+                    is_foreign=(row.get("Labels") or {}).get(OWNER_LABEL) != self.cluster_id,
+                    sources=tuple(source for source, _ in mounts),
+                )
+                found.append(container)
         return found
 
     def pause(self, external_id: str) -> None:

@@ -441,12 +441,15 @@ class Agent:
         await check_foreign_volumes(self._engine, state, host.environment_id, volumes)
 
     async def _check_no_foreign_writer(self, volumes: Iterable[str]) -> None:
-        """Raise EngineError if a running container that the cluster does not manage writes to one of `volumes`."""
+        """Raise EngineError if a running container that the cluster does not manage writes to one of `volumes`.
+
+        A container that mounts only a folder above or below one of them, as a backup tool does, does not count.
+        """
         if self._containers_with is None:
             return
         for name in volumes:
             for other in await self._containers_with([name]):
-                if other.is_foreign and other.writes:
+                if other.is_foreign and other.writes and name in other.sources:
                     raise EngineError(
                         "failed",
                         f"the container {other.name} outside Corral writes to {name}, and this one starts when that"

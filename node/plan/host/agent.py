@@ -55,7 +55,7 @@ from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
-from node.state.resources.volumes import is_folder, sources_of
+from node.state.resources.volumes import sources_of
 from node.state.rules.privileges import PULL_LABEL
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 from node.state.tables.drains import with_effective_desired
@@ -616,13 +616,13 @@ def _with_balancer(step: AnyAction | _Wait | None, row: Container, state: State)
 
 
 def _with_exclusive_volumes(step: AnyAction | _Wait | None, row: Container) -> AnyAction | _Wait | None:
-    """Name the volumes that must have no foreign writer, in a way that never costs a running container.
+    """Name the volumes and folders that must have no foreign writer, in a way that never costs a running container.
 
     A restart is exempt. A creation without a start is not, so that an upgrade fails before the old container stops.
     """
     if not isinstance(step, Create | Start) or row.launch.is_system or row.launch.labels.get(VOLUMES_LABEL) == SHARED:
         return step
-    written = (name for name, writes in sources_of(row.launch).items() if writes and not is_folder(name))
+    written = (name for name, writes in sources_of(row.launch).items() if writes)
     return replace(step, exclusive_volumes=tuple(written))
 
 

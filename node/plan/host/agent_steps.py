@@ -75,7 +75,7 @@ class Launch(AgentStep):
     is_balancer: bool = False
     """Whether the container is a load balancer, which also needs HAProxy's files before it starts."""
     exclusive_volumes: tuple[str, ...] = ()
-    """The step fails while a container that the cluster does not manage writes to one of these named volumes."""
+    """The step fails while a container that the cluster does not manage writes to one of these volumes or folders."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node.api.derived.drains import awaited_host_report
@@ -66,10 +67,10 @@ class SharedEngine(MemoryEngine):
     hanging: frozenset[str] = frozenset()
     """Calls that do not return as long as they are named here."""
     mounting: tuple[MountingContainer, ...] = ()
-    """The other containers that mount the volume `db`."""
+    """The other containers that mount the volume `db`, or the folder `/srv/db` or one above it."""
 
     async def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
-        return list(self.mounting) if "db" in names else []
+        return list(self.mounting) if {"db", "/srv/db"} & set(names) else []
 
     async def create(self, spec: ContainerSpec) -> str:
         await trio.sleep(self.creation_takes)
@@ -526,15 +527,18 @@ async def test_image_of_another_platform_is_pulled_again_however_long_it_takes(a
 
 
 DATABASE = launch(data_volumes=("db:/data",))
-FOREIGN_WRITER = MountingContainer("1", "shop-db-1", writes=True, is_paused=False, is_foreign=True)
+FOREIGN_WRITER = MountingContainer("1", "shop-db-1", True, False, is_foreign=True, sources=("db", "/srv/db"))
+IN_FOLDER = launch(data_volumes=("/srv/db:/data",))
 
 
 @pytest.mark.parametrize(
     ("config", "other", "waits"),
     [
         (DATABASE, FOREIGN_WRITER, True),
-        (DATABASE, MountingContainer("1", "reader", writes=False, is_paused=False, is_foreign=True), False),
-        (DATABASE, MountingContainer("1", "r-shop_job_1", writes=True, is_paused=False), False),
+        (DATABASE, replace(FOREIGN_WRITER, writes=False), False),
+        (DATABASE, replace(FOREIGN_WRITER, is_foreign=False), False),
+        (IN_FOLDER, FOREIGN_WRITER, True),
+        (IN_FOLDER, replace(FOREIGN_WRITER, sources=("/srv",)), False),
         (launch(data_volumes=("db:/data:ro",)), FOREIGN_WRITER, False),
         (launch(data_volumes=("db:/data",), labels={"corral.volumes": "shared"}), FOREIGN_WRITER, False),
     ],
