@@ -453,6 +453,9 @@ class Engine(Protocol):
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         """Return all volumes, also those of others, without sizes."""
 
+    async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
+        """Return those of the absolute `paths` that exist on the engine's host, and whether each has any content."""
+
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the bytes in each local volume, by name; this reads all their folders, and may take minutes."""
 

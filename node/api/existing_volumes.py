@@ -1,21 +1,29 @@
-"""Finds named volumes that exist on a host before the cluster knows them, and records that host as their home.
+"""Finds named volumes and folders that exist on a host before the cluster knows them, and records their home.
 
 The API does this before it submits any command with a launch config. Otherwise the scheduler could choose another host,
-where Docker would create an empty volume of the same name. Only volumes without a home are looked for, so a stale copy
-never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
+where Docker would create an empty volume or folder of the same name. Only data without a home is looked for, so a stale
+copy never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import filterfalse
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from node import commands as c
 from node.api.calls.call import Call
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, ServiceConfig, Stack, State
+from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import local_volumes
+from node.state.resources.volumes import (
+    SHARED_SETTING,
+    comparable_name,
+    is_folder,
+    is_within,
+    local_data,
+    parent_folders,
+    shared_folders,
+)
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
@@ -34,23 +42,42 @@ class _Unit(NamedTuple):
     """The `stack/service` of the unit; `/` for a stand-alone container."""
     launches: Sequence[LaunchConfig]
 
+    @property
+    def follows_data(self) -> bool:
+        """Whether the unit's data decides its host. A global service, or a unit that requests a host, has no choice."""
+        return not is_global(self.launches[0].labels) and all(each.requested_host_id is None for each in self.launches)
 
-async def record_existing_volumes(call: Call, command: c.AnyCommand) -> None:
-    """Ask the hosts for the new named volumes of `command`, and record the homes of the volumes that exist.
 
-    Raises ApiError if a host that could have such a volume does not answer, or if its home is ambiguous.
+class _Copy(NamedTuple):
+    """A volume or folder that a host has reported."""
+
+    host: Host
+    volume: EngineVolume
+
+
+async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privileged: bool) -> None:
+    """Ask the hosts for the new named volumes and writable folders of `command`, and record the homes of what exists.
+
+    An empty folder does not count. Folders are looked for only if the caller `is_privileged`, and so may mount them:
+    the outcome tells which paths a host has.
+
+    Raises ApiError if a host that could have the data does not answer, if its home is ambiguous, or if a volume exists
+    only in another spelling.
     """
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
+    shared = shared_folders(call.state.settings)
     wanted: dict[int, dict[str, _Unit]] = {}
     async for unit in with_checkpoints(_units_in(call.state, command)):
-        if not is_global(unit.launches[0].labels) and all(each.requested_host_id is None for each in unit.launches):
-            names = (name for each in unit.launches for name in local_volumes(each))
-            for name in filterfalse(ANONYMOUS_VOLUME.match, names):
-                wanted.setdefault(unit.environment_id, {}).setdefault(name, unit)
+        for name in (name for each in unit.launches for name in local_data(each)):
+            is_exempt_folder = is_folder(name) and (not is_privileged or is_within(name, shared))
+            if not (is_exempt_folder or ANONYMOUS_VOLUME.match(name)):
+                units = wanted.setdefault(unit.environment_id, {})
+                if name not in units or not units[name].follows_data:
+                    units[name] = unit
     for environment_id, units in wanted.items():
-        for name, host_ids in (await _find_homes(call, environment_id, units)).items():
-            await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=host_ids))
+        for name, host_ids in (await _find_homes(call, environment_id, units, is_privileged=is_privileged)).items():
+            await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(host_ids))))
 
 
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
@@ -78,45 +105,101 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
             yield from (found for each in command.commands for found in _units_in(state, each))
 
 
-async def _find_homes(call: Call, environment_id: int, units: Mapping[str, _Unit]) -> dict[str, tuple[int, ...]]:
-    """Return the host ids to record for each existing volume without a home. `units` has a user of each volume."""
+async def _find_homes(
+    call: Call, environment_id: int, units: Mapping[str, _Unit], *, is_privileged: bool
+) -> dict[str, set[int]]:
+    """Return the host ids to record for each volume or folder that exists without a home. `units` has their users."""
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
-    names = set(units)
-    async for host in with_checkpoints(hosts):
-        names.difference_update(name for name, _ in host.volumes)
-    async for row in with_checkpoints(call.index.owned("containers", environment_id)):
-        if row.removed is None and row.host_id is not None:
-            names.difference_update(local_volumes(row.launch))
-    if not names:
+    homes = await _known_homes(call, environment_id, hosts)
+    if not (names := units.keys() - homes.keys()):
         return {}
     replies = await call.node.volumes.find([host for host in hosts if host.up], names)
     silent = [host for host in hosts if host.up and host.state == "active" and host.id not in replies]
-    homes = {}
-    async for name in with_checkpoints(sorted(names)):
-        if unknown := _allowed(units[name], silent):
+    copies: dict[str, list[_Copy]] = {}
+    async for host in with_checkpoints(hosts):
+        for name, volume in replies.get(host.id, {}).items():
+            if name not in homes and volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
+                copies.setdefault(name, []).append(_Copy(host, volume))
+    _check_spellings(names, copies, may_name_them=is_privileged)
+    # What only one host has comes first, since it can decide between the copies of the unit's other data.
+    ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
+    async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
+        if unknown := _allowed(units[name], silent, homes):
             advice = f"try again later, leave it out with `node host deactivate {unknown[0].name}`, or {_PIN}"
-            raise ApiError("Conflict", f"no answer from {_names(unknown)}, which may have the volume {name}: {advice}")
-        if found := [
-            host for host in hosts if name in replies.get(host.id, ()) and not blocking_claim(host, [name], "container")
-        ]:
-            homes[name] = _pick_homes(name, units[name], found)
+            raise ApiError("Conflict", f"no answer from {_names(unknown)}, which may have {_title(name)}: {advice}")
+        if name in copies:
+            homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
+    return {name: homes[name] for name in ordered if name in homes}
+
+
+async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -> dict[str, set[int]]:
+    """Map each volume and folder that the environment's containers have, or have left on its `hosts`, to host ids."""
+    homes: dict[str, set[int]] = {}
+    async for host in with_checkpoints(hosts):
+        for name, _ in host.volumes:
+            homes.setdefault(name, set()).add(host.id)
+    async for row in with_checkpoints(call.index.owned("containers", environment_id)):
+        if row.removed is None and row.host_id is not None:
+            for name in local_data(row.launch):
+                homes.setdefault(name, set()).add(row.host_id)
     return homes
 
 
-def _pick_homes(name: str, unit: _Unit, found: Sequence[Host]) -> tuple[int, ...]:
-    """Return the ids of the hosts in `found` whose copies of the volume `name` a unit is to use, or raise ApiError."""
-    homes = _allowed(unit, found)
-    if len(homes) == 1 or (homes and has_data_per_host(unit.launches, unit.path)):
-        return tuple(host.id for host in homes)
-    if homes:
+def _check_spellings(names: Set[str], copies: Mapping[str, Sequence[_Copy]], *, may_name_them: bool) -> None:
+    """Raise ApiError if no host has one of the volumes `names`, but a foreign volume differs from it only in spelling.
+
+    `copies` has what the hosts have found for `names`, by name. The error names the foreign volume if `may_name_them`.
+    """
+    unclaimed = (each for name in sorted(copies.keys() - names) for each in copies[name] if not each.volume.is_own)
+    by_spelling = {comparable_name(each.volume.name): each for each in unclaimed}
+    for name in sorted(names - copies.keys()):
+        if not is_folder(name) and (other := by_spelling.get(comparable_name(name))):
+            found = "a host has it in another spelling: ask an administrator to deploy this, or use another name"
+            if may_name_them:
+                found = (
+                    f"{other.host.name} has {other.volume.name}: to use that, declare the volume with"
+                    f" `name: {other.volume.name}`; to start empty, run `docker volume create {name}` on a host first"
+                )
+            raise ApiError("Conflict", f"the volume {name} would start empty, but {found}")
+
+
+def _pick_homes(name: str, unit: _Unit, found: Sequence[Host], homes: Mapping[str, Set[int]]) -> set[int]:
+    """Return the ids of the hosts in `found` whose copies of the volume or folder `name` a unit is to use.
+
+    Raises ApiError if the unit cannot run on any of them, or if nothing decides between several.
+    """
+    allowed = _allowed(unit, found, homes)
+    if not allowed:
+        start_empty = "use another path" if is_folder(name) else f"run `docker volume create {name}` where it may run"
+        raise ApiError(
+            "Conflict",
+            f"{_title(name)} exists on {_names(found)}, which the host rules or the other data of the service exclude:"
+            f" choose that host, as with `node compose up --on {found[0].name}`, or copy the data; to start empty,"
+            f" {start_empty}",
+        )
+    if len(allowed) > 1 and not has_data_per_host(unit.launches, unit.path):
         advice = f"remove the wrong copies with `docker volume rm {name}`, or {_PIN}"
-        raise ApiError("Conflict", f"the volume {name} exists on several hosts ({_names(homes)}): {advice}")
-    advice = f"allow that host, or start empty after `docker volume create {name}` on an allowed host"
-    raise ApiError("Conflict", f"the volume {name} exists on {_names(found)}, which the host rules exclude: {advice}")
+        if is_folder(name):
+            advice = f"{_PIN}; add `:ro` if it is only read; list it in the setting {SHARED_SETTING} if hosts share it"
+        raise ApiError("Conflict", f"{_title(name)} exists on several hosts ({_names(allowed)}): {advice}")
+    return {host.id for host in allowed}
 
 
-def _allowed(unit: _Unit, hosts: Sequence[Host]) -> list[Host]:
-    return [host for host in hosts if all(allows_host(each.labels, host.rule_labels) for each in unit.launches)]
+def _allowed(unit: _Unit, hosts: Sequence[Host], homes: Mapping[str, Set[int]]) -> list[Host]:
+    """Return the `hosts` that a unit's host rules allow, and that are among the `homes` of the unit's data.
+
+    A folder without a home of its own has those of the nearest folder above it, as for the scheduler.
+    """
+    allowed = [host for host in hosts if all(allows_host(each.labels, host.rule_labels) for each in unit.launches)]
+    if allowed and not has_data_per_host(unit.launches, unit.path):
+        for name in (name for each in unit.launches for name in local_data(each)):
+            if nearest := next(filter(None, map(homes.get, (name, *reversed(parent_folders(name))))), None):
+                allowed = [host for host in allowed if host.id in nearest]
+    return allowed
+
+
+def _title(name: str) -> str:
+    return f"the {'folder' if is_folder(name) else 'volume'} {name}"
 
 
 def _names(hosts: Sequence[Host]) -> str:

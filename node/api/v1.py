@@ -427,7 +427,7 @@ class Api:
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
                     return 200, render(call, STACK_PLAN, plan)
-            await record_existing_volumes(call, command)
+            await record_existing_volumes(call, command, is_privileged=not is_restricted and confinement is None)
             done = await self._replica.submit(command)
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None

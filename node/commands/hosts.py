@@ -160,7 +160,7 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record that the named volume `name` exists on these hosts, so that its containers are placed there.
+    """Record that the named volume or folder `name` exists on these hosts, so that its containers are placed there.
 
     Nothing changes if the environment already has a home for the volume.
     """

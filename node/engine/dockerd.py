@@ -41,7 +41,7 @@ from node.engine.raw import connect_port, connect_raw, get_raw
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import DockerStreams
-from node.engine.volumes import ensure_volumes, list_volumes, measure_volumes, remove_volume
+from node.engine.volumes import ensure_volumes, find_bind_sources, list_volumes, measure_volumes, remove_volume
 from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
@@ -139,6 +139,8 @@ class DockerEngine:
         self._pulls = trio.CapacityLimiter(PULLS_AT_ONCE)
         self._registry_calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For registries: one that hangs must not take the threads of other calls."""
+        self._folder_searches = trio.CapacityLimiter(CALLS_AT_ONCE)
+        """For searches of folders, which hang on a network file system whose server is away."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
@@ -385,6 +387,10 @@ class DockerEngine:
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         """List all volumes."""
         return await self._call(lambda client: list_volumes(client, self._cluster_id, self._contents.kept()))
+
+    async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
+        """Look for paths in the host's file system."""
+        return await self._call(lambda client: find_bind_sources(paths, self._host_root), limiter=self._folder_searches)
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the sizes that `docker system df` shows."""

@@ -106,6 +106,8 @@ class MemoryEngine:
     """The named volumes, and the anonymous ones that have outlived a container."""
     volumes: dict[str, set[str]] = field(default_factory=dict)
     """The paths of the files written to each anonymous volume or volume moved from another host, by volume name."""
+    folders: dict[str, bool] = field(default_factory=dict)
+    """The paths that exist on the host, and whether each has any content."""
     volume_makers: dict[str, str] = field(default_factory=dict)
     """The uuid of the move between hosts that created a volume, by volume name."""
     local_images: MemoryImages = field(init=False)
@@ -304,6 +306,10 @@ class MemoryEngine:
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         await self._reach()
         return tuple(msgspec.structs.replace(each, size_bytes=None) for each in self.named_volumes.values())
+
+    async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
+        await self._reach()
+        return {path: self.folders[path] for path in paths if path in self.folders}
 
     async def measure_volumes(self) -> Mapping[str, int]:
         await self._reach()

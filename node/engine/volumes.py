@@ -1,17 +1,21 @@
-"""Creates, lists, measures and removes Docker's named volumes.
+"""Creates, lists, measures and removes Docker's named volumes, and looks for bind-mounted folders.
 
 A volume is never modified, and is removed only at a user's request.  Messages never show volume options, which may
 contain passwords.
 """
 
+import errno
+import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import docker
 import docker.errors
 
+from node.installation.container import on_host
 from node.model import LaunchConfig, VolumeOptions
 from node.ports import EngineError, EngineVolume
 
@@ -85,6 +89,29 @@ def list_volumes(client: docker.APIClient, cluster_id: str, kept: Mapping[str, s
         )
         for each in found
     )
+
+
+def find_bind_sources(paths: Iterable[str], host_root: Path) -> dict[str, bool]:
+    """Return those of the host's `paths` that exist, and whether each has any content.
+
+    `host_root` is where this process sees the host's files. A freshly formatted disk counts as empty, and a folder that
+    cannot be read does not.
+    """
+    found = {}
+    for path in paths:
+        try:
+            found[path] = _has_content(on_host(path, host_root))
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG):
+                found[path] = True
+    return found
+
+
+def _has_content(path: Path) -> bool:
+    if not path.is_dir():
+        return path.stat().st_size > 0
+    with os.scandir(path) as entries:
+        return any(each.name != "lost+found" for each in entries)
 
 
 def measure_volumes(client: docker.APIClient) -> dict[str, int]:

@@ -175,6 +175,9 @@ class SimEngine:
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         return await self.memory.list_volumes()
 
+    async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
+        return await self.memory.find_folders(paths)
+
     async def measure_volumes(self) -> Mapping[str, int]:
         return await self.memory.measure_volumes()
 

@@ -166,7 +166,10 @@ async def _check_not_foreign(call: Call, host: Host, name: str) -> None:
     """Require host privileges unless the host says that Corral has created the volume, or that it does not exist."""
     await call.node.volumes.refresh([host])
     seen = _on_disk(call, host.id).get(name)
-    if not (seen and seen.is_own) and await call.node.volumes.find([host], [name]) != {host.id: set()}:
+    if seen and seen.is_own:
+        return
+    reply = (await call.node.volumes.find([host], [name])).get(host.id)
+    if reply is None or name in reply:
         call.require_host_privileges(host.environment_id, "removing a volume that may not be Corral's", "name")
 
 

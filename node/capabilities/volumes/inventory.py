@@ -26,6 +26,7 @@ from node.peers.rpc import (
 )
 from node.ports import EngineError, EngineVolume, HasState, OutcomeUnknown
 from node.runtime.wakeup import Wakeup
+from node.state.resources.volumes import comparable_name, is_folder
 from protocol.messages import Kind
 
 CACHE_TTL = 1.0
@@ -43,7 +44,7 @@ MAX_VOLUMES = 2048
 
 
 LIST_VOLUMES = Rpc(Kind.VOLUMES, TEXT, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
-"""Lists the volumes with the given names, which are separated by spaces, or all volumes if the request is empty."""
+"""Searches as `VolumeInventory.find` does, for names that are separated by NUL. An empty request lists all volumes."""
 REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
 """Removes a volume by name.  Returns why Docker has refused, or an empty string."""
 
@@ -52,6 +53,8 @@ class VolumeEngine(Protocol):
     """The part of the engine that this module needs."""
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]: ...
+
+    async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]: ...
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the size of each volume in bytes, by name."""
@@ -109,10 +112,14 @@ class VolumeInventory:
         self._asked_at |= {host.id: trio.current_time() for host in due[:MAX_ASKED]}
         await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)
 
-    async def find(self, hosts: Collection[Host], names: Collection[str]) -> dict[int, set[str]]:
-        """Return which of the volumes `names` each host has now, by host id. Hosts that do not answer are left out."""
-        replies = await LIST_VOLUMES.gather(self.link, hosts, " ".join(sorted(names)))
-        return {host_id: {each.name for each in found} for host_id, found in replies.items()}
+    async def find(self, hosts: Collection[Host], names: Collection[str]) -> dict[int, dict[str, EngineVolume]]:
+        """Return which of the volumes and folders `names` each host has now, by host id and name.
+
+        The result also has the volumes whose `comparable_name` is that of one of `names`. An empty folder has the size
+        0, and all else no size. Hosts that do not answer are left out.
+        """
+        replies = await LIST_VOLUMES.gather(self.link, hosts, "\0".join(sorted(names)))
+        return {host_id: {each.name: each for each in found} for host_id, found in replies.items()}
 
     async def remove(self, host: Host, name: str) -> None:
         """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
@@ -135,9 +142,17 @@ class VolumeInventory:
         found = await LIST_VOLUMES.call(self.link, host.node, "")
         self._known[host.id] = {each.name: each for each in found[:MAX_VOLUMES]}
 
+    async def _search(self, names: Collection[str]) -> list[EngineVolume]:
+        wanted = {comparable_name(name) for name in names if not is_folder(name)}
+        found = [each for each in await self.engine.list_volumes() if comparable_name(each.name) in wanted]
+        if paths := list(filter(is_folder, names)):
+            for path, has_content in (await self.engine.find_folders(paths)).items():
+                found.append(EngineVolume(path, is_own=False, size_bytes=None if has_content else 0))
+        return found
+
     async def _handle_listing(self, caller: PeerCaller, names: str) -> list[EngineVolume]:
-        if wanted := set(names.split()):
-            return [each for each in await self.engine.list_volumes() if each.name in wanted]
+        if names:
+            return await self._search(names.split("\0"))
         self._wanted.set()
         with trio.move_on_after(SIZES_TIMEOUT):
             await self._measured.wait()

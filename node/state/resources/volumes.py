@@ -5,6 +5,7 @@ none of it by itself, and the scheduler brings containers back to it.
 """
 
 import posixpath
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
@@ -112,6 +113,14 @@ def _kind_of(name: str) -> DataKind:
 def is_folder(name: str) -> bool:
     """Whether the source of a mount is a path on the host, and not the name of a volume."""
     return name.startswith("/")
+
+
+def comparable_name(name: str) -> str:
+    """Return the name of a project or volume without case and punctuation.
+
+    Docker Compose, Swarm and Corral each normalize a project's name differently, and so the names of its volumes.
+    """
+    return re.sub("[^a-z0-9]", "", name.lower())
 
 
 def is_on_network(launch: LaunchConfig, name: str) -> bool:
@@ -223,7 +232,7 @@ def folder_keys(path: str, *, writes: bool) -> list[str]:
     They are the path itself and each ancestor with a trailing slash: `/a/b` gives `/a/b` and `/a/`. Unless the mount is
     writable (`writes`), each key has the prefix `ro:`.
     """
-    return [each if writes else f"ro:{each}" for each in (path, *(f"{above}/" for above in _parents(path)))]
+    return [each if writes else f"ro:{each}" for each in (path, *(f"{above}/" for above in parent_folders(path)))]
 
 
 def overlapping_keys(path: str, *, writes: bool) -> list[str]:
@@ -231,10 +240,11 @@ def overlapping_keys(path: str, *, writes: bool) -> list[str]:
 
     With `writes` the keys find writable mounts, otherwise read-only mounts.
     """
-    return [each if writes else f"ro:{each}" for each in (path, f"{path}/", *_parents(path))]
+    return [each if writes else f"ro:{each}" for each in (path, f"{path}/", *parent_folders(path))]
 
 
-def _parents(path: str) -> list[str]:
+def parent_folders(path: str) -> list[str]:
+    """Return up to MAX_DEPTH folders above `path`, the outermost first and without `/`; none for a volume's name."""
     parts = path.split("/")
     return ["/".join(parts[:end]) for end in range(2, min(len(parts), MAX_DEPTH + 2))]
 

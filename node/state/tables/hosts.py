@@ -42,7 +42,7 @@ from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import MAX_NAME, data_on_host, is_folder, trim_volumes, without_volumes
+from node.state.resources.volumes import MAX_NAME, data_on_host, trim_volumes, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import machine_of_host, remove_machine
@@ -371,13 +371,13 @@ def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str
 
 @handles(RecordVolumeHomes)
 def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
-    """Record in `Host.volumes` that these hosts have a volume that was created outside the cluster.
+    """Record in `Host.volumes` that these hosts have a volume or folder that was created outside the cluster.
 
     Does nothing if the cluster already knows where the volume is. Outdated and incomplete copies are skipped.
     """
     name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
-    if not 0 < len(name) <= MAX_NAME or is_folder(name) or len({row.environment_id for row in rows}) != 1:
-        raise RefusedError("InvalidOption", "expected the name of a volume, and hosts of one environment")
+    if not 0 < len(name) <= MAX_NAME or len({row.environment_id for row in rows}) != 1:
+        raise RefusedError("InvalidOption", "expected a volume or folder, and hosts of one environment")
 
     def exists(service_id: int) -> bool:
         found = txn.table(Service).get(service_id)

@@ -1,4 +1,4 @@
-"""A volume that exists on a host before the cluster knows it decides the host of its first container."""
+"""A volume or folder that exists on a host before the cluster knows it decides the host of its first container."""
 
 from typing import Any
 
@@ -11,6 +11,7 @@ from node.engine.memory import MemoryEngine
 from node.model import State
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import EngineVolume
+from node.state.resources.volumes import SHARED_SETTING
 from node.state.rules.affinity import pinned_to
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -72,7 +73,7 @@ async def test_each_request_with_a_launch_config_finds_the_home(path: str, body:
 async def test_volume_on_several_hosts_is_refused_until_a_rule_chooses_one_of_them() -> None:
     site = Site(2, 3)
     assert "several hosts (h2, h3)" in str((await site.create()).body)
-    assert "the host rules exclude" in str((await site.create(labels=pinned_to("h1", {}))).body)
+    assert "which the host rules" in str((await site.create(labels=pinned_to("h1", {}))).body)
     await site.create(labels=pinned_to("h3", {}))
     assert (site.placed_on(), site.replica.state.hosts[2].volumes) == ([3], ())
 
@@ -106,6 +107,104 @@ async def test_outdated_copy_is_no_home() -> None:
     site = Site(2, 3, state=state)
     await site.create()
     assert site.placed_on() == [3]
+
+
+FOLDER = "/srv/my db"
+IN_FOLDER: dict[str, Any] = {"dataVolumes": [f"{FOLDER}:/data"]}
+
+
+def with_folders(has_content: dict[int, bool], state: State | None = None) -> Site:
+    site = Site(state=state)
+    for number, value in has_content.items():
+        site.engines[node_id(number)].folders[FOLDER] = value
+    return site
+
+
+@pytest.mark.parametrize("home", [1, 2, 3])
+async def test_folder_with_content_is_the_home_and_empty_ones_are_not(home: int) -> None:
+    site = with_folders({number: number == home for number in (1, 2, 3)})
+    await site.create(**IN_FOLDER)
+    assert site.placed_on() == [home]
+
+
+async def test_folder_on_an_excluded_host_is_refused_until_its_data_is_copied() -> None:
+    site, pinned = with_folders({1: False, 3: True}), pinned_to("h1", {})
+    assert "the folder /srv/my db exists on h3, which" in str((await site.create(**IN_FOLDER, labels=pinned)).body)
+    site.engines[node_id(1)].folders[FOLDER] = True
+    await site.create(**IN_FOLDER, labels=pinned)
+    assert site.placed_on() == [1]
+
+
+@pytest.mark.parametrize(("holders", "placed"), [((2, 3), [2]), ((3,), [])])
+async def test_folder_is_used_only_on_the_host_with_the_other_data(holders: tuple[int, ...], placed: list[int]) -> None:
+    site = with_folders(dict.fromkeys(holders, True))
+    site.engines[node_id(2)].named_volumes["db"] = EngineVolume("db", is_own=False)
+    answer = await site.create(dataVolumes=["db:/data", f"{FOLDER}:/backups"])
+    assert (answer.status, site.placed_on()) == (201 if placed else 409, placed)
+
+
+@pytest.mark.parametrize("in_use", ["db", "/srv"])
+@pytest.mark.parametrize(("holders", "homes"), [((1, 3), [1]), ((3,), [])])
+async def test_stale_folder_does_not_become_a_home_apart_from_the_data_in_use(
+    in_use: str, holders: tuple[int, ...], homes: list[int]
+) -> None:
+    state = after(with_service(with_stack(grown(3)), scale=1, launch=having(in_use)))
+    site = with_folders(dict.fromkeys(holders, True), state)
+    answer = await site.create(dataVolumes=["db:/data", f"{FOLDER}:/backups"])
+    recorded = [host.id for host in site.replica.state.hosts.values() if FOLDER in dict(host.volumes)]
+    assert (answer.status, recorded) == (201 if homes else 409, homes)
+
+
+@pytest.mark.parametrize(
+    ("launch", "shared", "status"),
+    [
+        (IN_FOLDER, "", 409),
+        (IN_FOLDER, "/srv", 201),
+        ({"dataVolumes": [f"{FOLDER}:/data:ro"]}, "", 201),
+        (IN_FOLDER | {"labels": pinned_to("h3", {})}, "", 201),
+        (IN_FOLDER | {"labels": {"io.rancher.scheduler.global": "true"}}, "", 201),
+    ],
+)
+async def test_folder_on_several_hosts_is_refused_unless_the_choice_is_clear(
+    launch: dict[str, Any], shared: str, status: int
+) -> None:
+    site = with_folders({2: True, 3: True}, replace(with_stack(grown(3)), settings={SHARED_SETTING: shared}))
+    assert (await site.create(**launch)).status == status
+
+
+@pytest.mark.parametrize(("role", "allows_privileges"), [("member", False), ("restricted", True)])
+@pytest.mark.parametrize("holders", [(2,), (2, 3)])
+async def test_caller_without_privileges_learns_no_folders_and_no_names_of_volumes(
+    role: str, allows_privileges: bool, holders: tuple[int, ...]
+) -> None:
+    site = with_folders(dict.fromkeys(holders, True))
+    site.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=allows_privileges))
+    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": role})).body
+    site.client.is_local, site.client.key, before = False, (key["publicValue"], key["secretValue"]), site.replica.state
+    assert ((await site.create(**IN_FOLDER)).status, site.replica.state) == (403, before)
+    site.engines[node_id(2)].named_volumes["D_B"] = EngineVolume("D_B", is_own=False)
+    refused = await site.create()
+    assert (refused.status, "D_B" in str(refused.body)) == (409, False)
+
+
+@pytest.mark.parametrize("labels", [{}, {"io.rancher.scheduler.global": "true"}])
+@pytest.mark.parametrize("existing", ["my_shop_data", "myshop_data", "MyShop_data"])
+async def test_volume_in_another_spelling_is_refused_until_the_user_chooses(
+    existing: str, labels: dict[str, str]
+) -> None:
+    site = Site()
+    site.engines[node_id(3)].named_volumes[existing] = EngineVolume(existing, is_own=False)
+    launch: dict[str, Any] = {"dataVolumes": ["my-shop_data:/data"], "labels": labels}
+    assert f"`name: {existing}`" in str((await site.create(**launch)).body)
+    site.engines[node_id(2)].named_volumes["my-shop_data"] = EngineVolume("my-shop_data", is_own=False)
+    assert (await site.create(**launch)).status == 201
+
+
+@pytest.mark.parametrize(("is_own", "mounts"), [(True, []), (False, ["d_b:/other"])])
+async def test_other_spelling_that_the_cluster_owns_or_uses_is_not_left_behind(is_own: bool, mounts: list[str]) -> None:
+    site = Site()
+    site.engines[node_id(3)].named_volumes["d_b"] = EngineVolume("d_b", is_own)
+    assert (await site.create(dataVolumes=["db:/data", *mounts])).status == 201
 
 
 async def test_request_works_as_before_until_all_hosts_are_upgraded() -> None:
