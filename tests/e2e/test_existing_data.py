@@ -1,4 +1,7 @@
-"""Data that the cluster's state does not know yet is not left behind, with real Docker, Compose and PostgreSQL."""
+"""Data that the cluster's state does not know yet is not left behind, with real Docker, Compose and PostgreSQL.
+
+Folders are in /var/lib, because each lab host has its own, also after a reboot.
+"""
 
 import subprocess
 from collections.abc import Iterator
@@ -43,13 +46,14 @@ def shell(cluster: Cluster, host: str, script: str, *, check: bool = True) -> "s
     return cluster.lab.exec(host, ["bash", "-o", "pipefail", "-ec", script], check=check, timeout=200)
 
 
+def write_project(cluster: Cluster, name: str, file: str) -> None:
+    cluster.lab.exec("h2", ["sh", "-c", f"mkdir -p /run/{name}; cat >/run/{name}/compose.yaml"], input=file)
+
+
 def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
     cluster: Cluster, docker_compose: Path
 ) -> None:
     lab, theirs, ours = cluster.lab, f"cd /run/shop; {docker_compose}", "cd /run/shop; node compose"
-
-    def write_project() -> None:
-        lab.exec("h2", ["sh", "-c", "mkdir -p /run/shop; cat >/run/shop/compose.yaml"], input=COMPOSE_FILE)
 
     def running() -> list[str]:
         return shell(cluster, "h2", "docker ps --format '{{.Names}}'").stdout.split()
@@ -57,7 +61,7 @@ def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
     def sql(container: str, statement: str) -> str:
         return lab.exec("h2", ["docker", "exec", container, "psql", "-Atc", statement]).stdout.strip()
 
-    write_project()
+    write_project(cluster, "shop", COMPOSE_FILE)
     shell(cluster, "h2", f"{theirs} up -d --wait")
     sql("shop-db-1", "CREATE TABLE rows AS SELECT 1 AS n")
     refused = shell(cluster, "h2", f"{ours} up -d", check=False)
@@ -74,7 +78,7 @@ def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
     cluster.start("h2")
     assert eventually(lambda: running() or None, "the database runs after a reboot") == ["r-shop_db_1"]
 
-    write_project()
+    write_project(cluster, "shop", COMPOSE_FILE)
     shell(cluster, "h2", f"{ours} stop; {theirs} up -d --force-recreate --wait")
     assert sql("shop-db-1", "SELECT sum(n) FROM rows") == "3"
     refused = shell(cluster, "h2", f"{ours} up -d --wait-timeout 30", check=False)
@@ -86,7 +90,7 @@ def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
 
 def test_project_is_not_stopped_until_the_stack_would_get_its_data(cluster: Cluster, docker_compose: Path) -> None:
     def run(file: str, command: str) -> "subprocess.CompletedProcess[str]":
-        cluster.lab.exec("h2", ["sh", "-c", "mkdir -p /run/my_shop; cat >/run/my_shop/compose.yaml"], input=file)
+        write_project(cluster, "my_shop", file)
         return shell(cluster, "h2", f"cd /run/my_shop; {command}", check=False)
 
     adopt = "node compose up -d --adopt"
@@ -100,6 +104,75 @@ def test_project_is_not_stopped_until_the_stack_would_get_its_data(cluster: Clus
     run(named, f"{adopt} --here").check_returncode()
     cluster.inside("h2", "my-shop_db_1", "psql", "-c", "TABLE rows")
     cluster.node("h1", "stack", "rm", "my-shop", "--yes")
+
+
+@pytest.mark.parametrize(
+    ("project", "mount", "named"),
+    [
+        ("old_shop", "data:", "old_shop_data"),
+        ("wiki", "/var/lib/wiki:", "/var/lib/wiki"),
+        ("notes", "", "/var/lib/postgresql/data"),
+    ],
+)
+def test_plain_up_starts_no_second_database_beside_a_project(
+    cluster: Cluster, docker_compose: Path, project: str, mount: str, named: str
+) -> None:
+    write_project(cluster, project, COMPOSE_FILE.replace("[data:", f"[{mount}"))
+    shell(cluster, "h2", f"cd /run/{project}; {docker_compose} up -d --wait")
+    try:
+        refused = shell(cluster, "h2", f"cd /run/{project}; node compose up -d --wait-timeout 30", check=False)
+        assert (refused.returncode, named in refused.stderr) == (1, True), refused.stderr
+    finally:
+        cluster.node("h1", "stack", "rm", project.replace("_", "-"), "--yes", check=False)
+        shell(cluster, "h2", f"cd /run/{project}; {docker_compose} down -v")
+
+
+def test_automatic_pin_hides_no_project_and_a_stopped_one_hands_its_folder_over(
+    cluster: Cluster, docker_compose: Path
+) -> None:
+    file = COMPOSE_FILE.replace("[data:", "[/var/lib/forum:")
+    proxy = "  proxy: {image: nginx:alpine, volumes: [/var/run/docker.sock:/var/run/docker.sock]}\nvolumes:"
+    write_project(cluster, "forum", file.replace("\nvolumes:", f"\n{proxy}"))
+    shell(cluster, "h1", "mkdir /var/lib/forum")
+    shell(cluster, "h2", f"cd /run/forum; {docker_compose} up -d --wait db")
+    shell(cluster, "h2", f"docker exec forum-db-1 psql -c 'CREATE TABLE rows ()'; cd /run/forum; {docker_compose} stop")
+    refused = shell(cluster, "h2", "cd /run/forum; node compose up -d", check=False)
+    assert (refused.returncode, "kept on host h1" in refused.stderr) == (1, True), refused.stderr
+    write_project(cluster, "forum", file)
+    shell(cluster, "h2", "cd /run/forum; node compose up -d")
+    cluster.inside("h2", "forum_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "forum", "--yes")
+
+
+def test_volume_that_docker_compose_spells_differently_is_not_left_behind(
+    cluster: Cluster, docker_compose: Path
+) -> None:
+    write_project(cluster, "big_shop", COMPOSE_FILE)
+    shell(cluster, "h2", f"cd /run/big_shop; {docker_compose} up -d --wait")
+    shell(cluster, "h2", "docker exec big_shop-db-1 psql -c 'CREATE TABLE rows ()'")
+    shell(cluster, "h2", f"cd /run/big_shop; {docker_compose} down")
+    refused = shell(cluster, "h2", "cd /run/big_shop; node compose up -d", check=False)
+    assert (refused.returncode, "`name: big_shop_data`" in refused.stderr) == (1, True), refused.stderr
+    write_project(cluster, "big_shop", COMPOSE_FILE.replace("data: {}", "data: {name: big_shop_data}"))
+    shell(cluster, "h2", "cd /run/big_shop; node compose up -d")
+    cluster.inside("h2", "big-shop_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "big-shop", "--yes")
+
+
+def test_database_goes_to_its_folder_and_waits_for_the_server_that_runs_there(cluster: Cluster) -> None:
+    options = "-e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres -v /var/lib/pg:/var/lib/postgresql/data"
+    is_ready = "pg_isready -h 127.0.0.1 -q"
+    shell(cluster, "h1", "mkdir /var/lib/pg")
+    shell(cluster, "h2", f"docker run -d --name old {options} {IMAGE}")
+    shell(cluster, "h2", f"until docker exec old {is_ready}; do sleep 1; done")
+    shell(cluster, "h2", "docker exec old psql -c 'CREATE TABLE rows ()'")
+    create = f"node service create pg/db {IMAGE} --create-stack {options} --wait-timeout 15"
+    waiting = shell(cluster, "h1", create, check=False)
+    assert (waiting.returncode, "old outside Corral writes to" in waiting.stderr) == (3, True), waiting.stderr
+    shell(cluster, "h2", "docker stop old")
+    shell(cluster, "h2", f"until docker exec r-pg_db_1 {is_ready}; do sleep 1; done")
+    cluster.inside("h2", "pg_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "pg", "--yes")
 
 
 def test_folder_of_a_running_project_is_neither_copied_nor_left_behind(cluster: Cluster, docker_compose: Path) -> None:

@@ -1,12 +1,13 @@
 """`compose up --adopt`: stops the containers that Docker Compose runs for a project, so that the stack can take over.
 
+Without that option, `up` refuses to start a service beside such a container, or without its data.
+
 The containers are never removed. They are reached through each host's Docker socket, as with `node docker`, so only
 owners of the environment and administrators can adopt a project.
 """
 
 import base64
 import json
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from node.cli.session import ApiSession
 from node.compose.pinning import host_of
 from node.compose.plan import PlanEntry
 from node.model import ServiceConfig
-from node.state.resources.volumes import local_volumes, mounts_with_targets
+from node.state.resources.volumes import comparable_name, is_system_path, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.units import launches_of
@@ -32,6 +33,7 @@ Json = dict[str, Any]
 LABEL_PREFIX = "com.docker.compose."
 DOCKER_TIMEOUT = 30.0
 """Seconds to wait for Docker's response. A stop has no limit here, because Docker applies the container's own."""
+_LIVE_STATES = ("running", "paused", "restarting")
 _LIST = "/containers/json?" + urlencode({"all": 1, "filters": json.dumps({"label": [f"{LABEL_PREFIX}oneoff=False"]})})
 
 
@@ -61,33 +63,62 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     if outdated := [each.name for each in plan if each.warning]:
         try_ = "add --upgrade, or remove the services first with `node compose rm`"
         raise CliError(f"the stack has {', '.join(outdated)} with other settings than the files", try_=try_)
-    found = list(_find_containers(deployment, plan))
+    pins = {host_of(each.wanted.config) for each in plan if each.wanted}
+    hosts = [host for host in _reachable_hosts(deployment) if pins & {"", host["name"].lower()}]
+    found = list(_find_containers(deployment, plan, hosts))
     if not found:
-        try_ = "name the project with -p; after `docker compose down`, `up` finds the volumes without --adopt"
+        try_ = "name the project with -p; after `docker compose down`, `up` finds named volumes without --adopt"
         raise CliError(f"no host has containers of the Docker Compose project {project.name}", try_=try_)
     places = {f"{each.row['Labels'][f'{LABEL_PREFIX}project']} on {each.host['name']}" for each in found}
     if len(places) > 1:
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
     for each in () if abandons_data else found:
-        for path, advice in _data_left_behind(each):
-            what = f"service {each.successor.name} would start without the data of {each.title} in {path}"
-            raise CliError(clean(what), try_=clean(f"{advice}; --abandon-data goes on without it"))
+        _check_gets_data(each, needs_pin=True)
     return found
 
 
-def check_no_folder_in_use(deployment: Deployment, plan: Sequence[PlanEntry]) -> None:
-    """Raise CliError if a new service would get a volume for a relative path that Docker Compose has on some host.
+def check_no_project_data(deployment: Deployment, plan: Sequence[PlanEntry]) -> None:
+    """Raise CliError if Docker Compose still writes the data of a new service, or has data that it would not get.
 
-    The volume would be empty, or a copy of files that are still written. Hosts that cannot be asked are passed over.
+    This is for `up` without --adopt. It also asks the hosts that a pin excludes, since the pin may be automatic. Hosts
+    that cannot be asked are passed over.
     """
-    new = [each for each in plan if "create" in each.steps and each.wanted and _project_volumes(each.wanted.config)]
-    for each in _find_containers(deployment, new, CliError):
-        for mount in each.row.get("Mounts") or ():
-            if mount["RW"] and mount["Type"] == "bind" and mount["Destination"] in _project_volumes(each.successor):
-                raise CliError(
-                    clean(f"Docker Compose has data of this project in {mount['Source']}, for {each.title}"),
-                    try_="to take it over, run this with --adopt --here in that project; --abandon-data goes on anyway",
-                )
+    new = [each for each in plan if "create" in each.steps and each.wanted]
+    for each in _find_containers(deployment, new, _reachable_hosts(deployment) if new else (), CliError):
+        if each.row["State"] in _LIVE_STATES and (mounts := _data_mounts(each)):
+            here = " --here" if any(mount["Type"] == "bind" for mount in mounts) else ""
+            raise CliError(
+                clean(f"Docker Compose runs {each.title}, which has data in {', '.join(map(_title_of, mounts[:3]))}"),
+                try_=f"to take it over, run this with --adopt{here} in that project; --abandon-data goes on anyway",
+            )
+        _check_gets_data(each, needs_pin=False)
+
+
+def _check_gets_data(container: ComposeContainer, *, needs_pin: bool) -> None:
+    """Raise CliError if the container's successor would start without some of its data.
+
+    With `needs_pin`, a folder counts only if the successor is pinned to its host. Otherwise the API's search suffices.
+    """
+    for path, advice in _data_left_behind(container, needs_pin=needs_pin):
+        what = f"service {container.successor.name} would start without the data of {container.title} in {path}"
+        without = "to go on without it, add --abandon-data, or remove that container with `docker rm`"
+        raise CliError(clean(what), try_=clean(f"{advice}; {without}"))
+
+
+def _data_mounts(container: ComposeContainer) -> list[Json]:
+    """Return Docker's entries for the volumes and folders that a container may write to, except system paths."""
+    written = (each for each in container.row.get("Mounts") or () if each["RW"])
+    return [
+        each
+        for each in written
+        if each["Type"] == "volume" or (each["Type"] == "bind" and not is_system_path(each["Source"]))
+    ]
+
+
+def _title_of(mount: Json) -> str:
+    """Return the name by which users know a mount: for an anonymous volume, that is its path in the container."""
+    source: str = mount.get("Name") or mount["Source"]
+    return str(mount["Destination"]) if ANONYMOUS_VOLUME.match(source) else source
 
 
 def _project_volumes(config: ServiceConfig) -> dict[str, str]:
@@ -100,29 +131,29 @@ def _project_volumes(config: ServiceConfig) -> dict[str, str]:
     }
 
 
+def _reachable_hosts(deployment: Deployment) -> list[Json]:
+    rows = deployment.stack.session.list("host", removed_null="")
+    return [row for row in rows if row.get("agentState") not in UNREACHABLE_STATES]
+
+
 def _find_containers(
-    deployment: Deployment, plan: Sequence[PlanEntry], *ignored: type[Exception]
+    deployment: Deployment, plan: Sequence[PlanEntry], hosts: Sequence[Json], *ignored: type[Exception]
 ) -> Iterator[ComposeContainer]:
-    """Yield Docker Compose's containers for the services in `plan`. A host with an `ignored` error has none."""
+    """Yield Docker Compose's containers on `hosts` for the services in `plan`, skipping `ignored` errors."""
     project, session = deployment.project, deployment.stack.session
     configs = {each.name: each.wanted.config for each in plan if each.wanted}
-    for host in session.list("host", removed_null="") if configs else ():
-        rows, is_allowed = [], any(host_of(each) in ("", host["name"].lower()) for each in configs.values())
-        if is_allowed and host.get("agentState") not in UNREACHABLE_STATES:
-            with suppress(*ignored):
-                rows = json.loads(_ask_docker(session, host, "GET", _LIST))
+    for host in hosts:
+        rows = []
+        with suppress(*ignored):
+            rows = json.loads(_ask_docker(session, host, "GET", _LIST))
         for row in rows:
             config = configs.get(project.names.get(row["Labels"].get(f"{LABEL_PREFIX}service"), ""))
-            if config and _comparable(row["Labels"].get(f"{LABEL_PREFIX}project", "")) == _comparable(project.name):
+            theirs = row["Labels"].get(f"{LABEL_PREFIX}project", "")
+            if config and comparable_name(theirs) == comparable_name(project.name):
                 yield ComposeContainer(host, row, config)
 
 
-def _comparable(project_name: str) -> str:
-    """Return a name without its punctuation, which Docker Compose and Corral normalize differently."""
-    return re.sub("[^a-z0-9]", "", project_name.lower())
-
-
-def _data_left_behind(container: ComposeContainer) -> Iterator[tuple[str, str]]:
+def _data_left_behind(container: ComposeContainer, *, needs_pin: bool) -> Iterator[tuple[str, str]]:
     """Yield the path of each writable mount whose data the container's successor would not get, with advice."""
     config, host = container.successor, container.host["name"]
     mounts = (text for launch in launches_of(config.launch, config.sidekicks) for text in launch.data_volumes)
@@ -134,8 +165,8 @@ def _data_left_behind(container: ComposeContainer) -> Iterator[tuple[str, str]]:
             declare = f"declare its volume with `name: {mount['Name']}`"
             yield path, "copy that data into a named volume first" if is_anonymous else declare
         elif mount["Type"] == "bind" and any(path == target for _, target in ours):
-            is_same_folder = (mount["Source"], path) in ours and host_of(config) == host.lower()
-            if not is_same_folder:
+            reaches_host = host_of(config) == host.lower() or not (needs_pin or host_of(config))
+            if not (reaches_host and (mount["Source"], path) in ours):
                 volume = _project_volumes(config).get(path)
                 first = f" (if the stack has the volume {volume}, `node compose down` and remove that first)"
                 yield path, f"run this with --here in the project's folder on {host}{first if volume else ''}"
