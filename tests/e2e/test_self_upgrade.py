@@ -20,6 +20,7 @@ from node.installation.layout import InstallDir
 from node.installation.releases import install_release
 from node.installation.wheels import pack_dependencies
 from scripts.demolib.cluster import Cluster, eventually
+from scripts.demolib.shop import PROJECT, ShopClient, copy_project
 from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
 from tests.fakes.releases import CANNOT_START, write_wheel
@@ -201,26 +202,36 @@ def test_rollback_brings_all_hosts_back_without_a_failed_request(installed: Inst
         assert (installed.versions(), installed.level()) == ({"1.0"}, FEATURE_LEVEL)
 
 
-@pytest.mark.tier(4)
-def test_previous_release_is_upgraded_to_this_one_without_a_package_index(tmp_path: Path) -> None:
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
+    """The previous release, installed once for all hosts."""
+    folder = tmp_path_factory.mktemp("previous")
     try:
-        previous = _install(tmp_path, build_wheel(PREVIOUS, tmp_path / "previous"))
+        return _install(folder, build_wheel(PREVIOUS, folder / "wheel"))
     except NoHistoryError as error:
         pytest.skip(f"the previous release cannot be built: {error}")
-    wheel, libraries = write_wheel(tmp_path, VERSION), tmp_path / "libraries"
+
+
+def offer_libraries(installed: Installed) -> None:
+    """Follow "Hosts without a package index" in docs/guides/upgrading.md."""
+    libraries = installed.wheels / "libraries"
     libraries.mkdir()
     for name, content in pack_dependencies():  # What `pip download` fetches.
         (libraries / name).write_bytes(content)
+    installed.each_host(f"cp -r {libraries} /var/lib/corral-wheels")
+    pip = f"{PLACE}/current/bin/python -m pip"
+    installed.each_host(f"{pip} config --global set global.find-links /var/lib/corral-wheels")
+
+
+@pytest.mark.tier(4)
+def test_previous_release_is_upgraded_to_this_one_without_a_package_index(previous: InstallDir, tmp_path: Path) -> None:
+    wheel = write_wheel(tmp_path, VERSION)
     with _running(previous, tmp_path) as installed, undisturbed(installed):
         stopped = installed.upgrade("h1", wheel)
         assert (stopped.returncode, "No matching distribution found" in stopped.stderr) == (1, True), stopped.stderr
         assert installed.versions() == {"0.4.0"}
 
-        # The steps of "Hosts without a package index" in docs/guides/upgrading.md.
-        installed.each_host(f"cp -r {libraries} /var/lib/corral-wheels")
-        installed.each_host(
-            f"{PLACE}/current/bin/python -m pip config --global set global.find-links /var/lib/corral-wheels"
-        )
+        offer_libraries(installed)
         upgraded = installed.upgrade("h1", wheel)
         assert upgraded.returncode == 0, upgraded.stderr
         assert (installed.versions(), installed.level()) == ({VERSION}, FEATURE_LEVEL - 1)
@@ -228,3 +239,37 @@ def test_previous_release_is_upgraded_to_this_one_without_a_package_index(tmp_pa
         assert installed.upgrade("h2", "--finish").returncode == 0
         eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
         assert not any(installed.cluster.cluster(host)["alarms"] for host in HOSTS)
+
+
+@pytest.mark.tier(4)
+def test_shop_of_the_previous_release_takes_orders_throughout_the_upgrade(previous: InstallDir, tmp_path: Path) -> None:
+    wheel = write_wheel(tmp_path, VERSION)
+    with _running(previous, tmp_path) as installed:
+        cluster = installed.cluster
+
+        def run(line: str) -> None:
+            cluster.lab.exec("h2", ["sh", "-ec", f"cd {PROJECT}; export BACKUP=never; {line}"], timeout=PATIENCE)
+
+        offer_libraries(installed)
+        copy_project(cluster.lab, "h2", "h1", "h3")
+        installed.each_host("docker tag haproxy:3.2 haproxy:3.2.6")  # The tag of that release's balancer.
+        run(f"{CORRAL} stack rm shop --yes; {CORRAL} compose up -d")
+        client = ShopClient(cluster, HOSTS)
+        client.wait_acknowledged()
+        client.attempts.clear()
+        started = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"
+        before = installed.each_host(started)
+        with client.ordering():
+            for words, version in ((wheel, VERSION), ("--rollback", "0.4.0"), (wheel, VERSION), ("--finish", VERSION)):
+                result = installed.upgrade("h1", words)
+                assert (result.returncode, installed.versions()) == (0, {version}), result.stderr
+            eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
+            client.wait_acknowledged()
+        print(client.outcomes())
+        assert (set(client.outcomes()), installed.each_host(started)) == ({"acknowledged"}, before)
+
+        with client.ordering():
+            run(f"sed -i s/Hello/Welcome/ shop.toml; {CORRAL} compose up -d --build")
+            client.wait_acknowledged()
+        assert all("Welcome" in client.request(host, "GET", "/")[1] for host in HOSTS)
+        assert client.compare("h1") == {}
