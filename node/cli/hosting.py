@@ -323,10 +323,10 @@ def find_overlapping_routes(network: str, leftovers: "Leftovers | None" = None) 
     return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
 
 
-async def probe_kernel(daemon_settings: DaemonSettings, network: str, port: int) -> "KernelFeatures":
+async def probe_kernel(daemon_settings: DaemonSettings) -> "KernelFeatures":
     """Detect this host's support for WireGuard, VXLAN, TUN and nftables.
 
-    `network` and `port` are the overlay's CIDR and UDP port. With the in-memory engine, everything counts as supported.
+    With the in-memory engine, everything counts as supported.
     """
     from protocol.join import KernelFeatures
 
@@ -336,7 +336,7 @@ async def probe_kernel(daemon_settings: DaemonSettings, network: str, port: int)
     from node.network.overlay.overlay import FAILURES, Overlay
 
     try:
-        found = await Overlay().probe(network, port)
+        found = await Overlay().probe()
     except FAILURES as error:
         try_ = "run this as root, in its own network namespace"
         raise CliError("this host's network cannot be read", str(error), try_) from None

@@ -6,7 +6,7 @@ from dataclasses import replace
 import trio
 
 from node.plan.host.overlay import plan_overlay, report_overlay
-from node.plan.host.overlay_model import NetworkFacts, OverlayConfig, OverlayReport, OverlaySupport, Underlay
+from node.plan.host.overlay_model import NetworkFacts, OverlayConfig, OverlayReport
 from tests.fakes.overlay_host import OverlayHost
 
 
@@ -56,14 +56,6 @@ class OverlayInMemory:
         """Send nothing, and so find that no peer answers."""
         await trio.lowlevel.checkpoint()
         return {}
-
-    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport:
-        """Find a host that has all that an overlay needs, without WireGuard in its kernel."""
-        await trio.lowlevel.checkpoint()
-        mtus = {link.name: link.mtu for link in self.host.facts.links}
-        carriers = (at for at in self.host.facts.addresses if at.link not in ("lo", "corral0", *ours))
-        underlays = tuple(Underlay(at.link, at.address, mtus[at.link]) for at in carriers)
-        return OverlaySupport(False, True, "/usr/bin/wireguard-go", True, None, (), underlays, False)
 
     def wake_watchers(self) -> None:
         """Wake the tasks that watch."""

@@ -45,7 +45,7 @@ async def _carry_out(step: str, text: str) -> object:
         case "inspect":
             return await overlay.inspect()
         case "probe":
-            return await overlay.probe("10.42.0.0/16", 51820)
+            return await overlay.probe()
         case "contract":
             await check_contract(overlay, msgspec.json.decode(text, type=OverlayConfig))
             return "kept"

@@ -324,7 +324,6 @@ def test_foreign_route_stays_and_is_reported_when_it_holds_the_range(lab: Lab) -
     report = one.apply(lab.config(one))
     assert any(two.subnet in warning for warning in report.warnings)
     assert "via 192.0.2.254" in one.ip(f"route show {two.subnet}")
-    assert [conflict.network for conflict in one.probe().conflicts if conflict.link == "eth0"] == [two.subnet]
 
 
 @pytest.mark.parametrize("mode", ["wireguard", "vxlan"])
@@ -365,5 +364,3 @@ def test_probe_names_what_the_host_has(wireguard_lab: Lab) -> None:
     assert one.picture() == before
     assert findings.has_wireguard or (findings.has_tun and findings.wireguard_go)
     assert findings.nftables is None
-    assert [(at.address, at.mtu) for at in findings.underlays] == [(one.underlay, 1500)]
-    assert {conflict.link for conflict in findings.conflicts} == {"corral0"}

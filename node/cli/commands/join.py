@@ -38,7 +38,7 @@ from node.cli.inputs import read_pairs
 from node.cli.lazy import CliCommand
 from node.cli.reach import parse_url
 from node.cli.welcome import render_joined
-from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, api_url
+from node.config import API_PORT, PEER_PORT, api_url
 from node.installation.container import IS_IMAGE, read_membership
 
 if TYPE_CHECKING:
@@ -215,7 +215,7 @@ async def _run_join(
     async def fetch(url: str) -> bytes:
         return await trio.to_thread.run_sync(fetch_join_info, url, abandon_on_cancel=True)
 
-    kernel = await probe_kernel(settings, USUAL_NETWORK, host.overlay_port or OVERLAY_PORTS["wireguard"])
+    kernel = await probe_kernel(settings)
     leftovers = await detect_leftovers(settings)
     joining: JoinSettings = JoinSettings(
         name=name,

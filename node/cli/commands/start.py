@@ -250,7 +250,7 @@ async def check_host(daemon_settings: DaemonSettings, settings: "ClusterSettings
         api_port=settings.api_port,
         peer_port=settings.peer_port,
         overlay_port=settings.overlay_port if daemon_settings.has_overlay else None,
-        kernel=await probe_kernel(daemon_settings, network, settings.overlay_port),
+        kernel=await probe_kernel(daemon_settings),
         overlay_mode=settings.overlay_mode,
         overlay_network=network,
         range_in_use=find_overlapping_routes(network, leftovers) if daemon_settings.has_overlay else (),

@@ -11,7 +11,6 @@ import sys
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from functools import partial
 from typing import assert_never
 
 import trio
@@ -166,13 +165,9 @@ class Overlay:
             facts = await trio.to_thread.run_sync(read_facts, None)
             return find_overlay_leftovers(facts)
 
-    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport:
-        """Return which overlay features this host supports, and whether the CIDR `network` and UDP `port` are free.
-
-        The overlay's own interfaces, and those named in `ours`, do not count as conflicts.
-        """
-        program = self._wireguard_go
-        return await trio.to_thread.run_sync(partial(probe_host, network, port, ours, program))
+    async def probe(self) -> OverlaySupport:
+        """Return which overlay features this host supports."""
+        return await trio.to_thread.run_sync(probe_host, self._wireguard_go)
 
     def _apply(self, config: OverlayConfig | None) -> OverlayReport:
         try:

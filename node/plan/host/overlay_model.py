@@ -308,16 +308,8 @@ class Conflict(msgspec.Struct, frozen=True):
     """Whether `network` contains the whole range: our routes would shadow part of it, which may be intended."""
 
 
-class Underlay(msgspec.Struct, frozen=True):
-    """A local address, with its interface and MTU, at which other hosts could reach this host."""
-
-    link: str
-    address: str
-    mtu: int
-
-
 class OverlaySupport(msgspec.Struct, frozen=True):
-    """The result of checking whether this host can run an overlay: features, tools and conflicts."""
+    """The result of checking whether this host can run an overlay: features and tools."""
 
     has_wireguard: bool
     """Whether the kernel supports WireGuard."""
@@ -327,7 +319,3 @@ class OverlaySupport(msgspec.Struct, frozen=True):
     has_vxlan: bool
     nftables: str | None
     """The reason why nftables rules cannot be loaded; None if nftables works."""
-    conflicts: tuple[Conflict, ...]
-    underlays: tuple[Underlay, ...]
-    is_port_taken: bool
-    """Something else is bound to the UDP port."""

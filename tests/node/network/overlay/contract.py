@@ -6,7 +6,7 @@ from typing import Protocol
 
 import trio
 
-from node.plan.host.overlay_model import OverlayConfig, OverlayReport, OverlaySupport
+from node.plan.host.overlay_model import OverlayConfig, OverlayReport
 
 
 class AnyOverlay(Protocol):
@@ -15,14 +15,11 @@ class AnyOverlay(Protocol):
     async def apply(self, config: OverlayConfig | None) -> OverlayReport: ...
     async def inspect(self) -> OverlayReport: ...
     async def watch(self, wake: Callable[[], None], *, task_status: trio.TaskStatus[None] = ...) -> None: ...
-    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport: ...
 
 
 async def check_contract(overlay: AnyOverlay, config: OverlayConfig) -> None:
     """Create, change and remove an overlay with two peers, on a host that has only the underlay address."""
     assert (await overlay.inspect()).kind is None
-    findings = await overlay.probe(config.network, config.listen_port)
-    assert config.underlay_address in [underlay.address for underlay in findings.underlays]
     first = await overlay.apply(config)
     assert first.done
     assert first.failures == ()

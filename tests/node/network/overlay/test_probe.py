@@ -1,7 +1,7 @@
-"""Which addresses and routes of a host conflict with the overlay, and which addresses could carry it."""
+"""Which addresses and routes of a host conflict with the overlay."""
 
-from node.network.overlay.probe import find_conflicts, find_underlays
-from node.plan.host.overlay_model import Conflict, Interface, InterfaceAddress, Route, Underlay
+from node.network.overlay.probe import find_conflicts
+from node.plan.host.overlay_model import Conflict, InterfaceAddress, Route
 
 NETWORK = "10.42.0.0/16"
 
@@ -29,15 +29,3 @@ def test_default_route_and_what_is_ours_are_no_conflict() -> None:
         Route(NETWORK, "unreachable"),
     ]
     assert list(find_conflicts(NETWORK, addresses, routes, {"corral0"})) == []
-
-
-def test_underlays_are_addresses_on_links_that_are_up_and_not_local() -> None:
-    links = {name: Interface(name, "", 1500, name != "eth1") for name in ("lo", "eth0", "eth1", "corral0")}
-    addresses = [
-        InterfaceAddress("lo", "127.0.0.1", 8),
-        InterfaceAddress("eth0", "192.0.2.1", 24),
-        InterfaceAddress("eth0", "169.254.9.9", 16),
-        InterfaceAddress("eth1", "198.51.100.1", 24),
-        InterfaceAddress("corral0", "172.17.0.1", 16),
-    ]
-    assert list(find_underlays(NETWORK, addresses, links, {"corral0"})) == [Underlay("eth0", "192.0.2.1", 1500)]
