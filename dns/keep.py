@@ -38,21 +38,10 @@ def write_zone_file(path: Path, pieces: Iterable[bytes]) -> None:
     os.replace(fresh, path)
 
 
-def load_zone(path: Path) -> Zone | None:
-    """Return the zone at `path`, None if there is no file; raise ZoneFileError if it cannot be used."""
-    steps = load_in_steps(path)
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            zone: Zone | None = end.value
-            return zone
-
-
 def load_in_steps(path: Path) -> Generator[None, None, Zone | None]:
-    """Load the zone like `load_zone`, as a generator whose return value is the result.
+    """Return the zone at `path`, None if there is no file; raise ZoneFileError if it cannot be used.
 
-    It yields after each stored message so that the caller can run other tasks: a large zone takes seconds.
+    This generator yields after each stored message so that the caller can run other tasks: a large zone takes seconds.
     """
     try:
         content = path.read_bytes()

@@ -31,7 +31,7 @@ QR, AA, TC, RD, RA, AD, CD = 0x8000, 0x0400, 0x0200, 0x0100, 0x0080, 0x0020, 0x0
 """The flag bits of the DNS header."""
 OPCODE_MASK, RCODE_MASK = 0x7800, 0x000F
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED, BADVERS = 0, 1, 2, 3, 4, 5, 16
-A, NS, CNAME, SOA, PTR, AAAA, OPT, ANY = 1, 2, 5, 6, 12, 28, 41, 255
+A, NS, CNAME, SOA, PTR, AAAA, OPT = 1, 2, 5, 6, 12, 28, 41
 FIRST_META_TYPE, LAST_META_TYPE = 249, 255
 """The inclusive range of query types that name no stored record type, from TKEY to ANY."""
 IN = 1

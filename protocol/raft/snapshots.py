@@ -35,8 +35,8 @@ class IncomingSnapshot:
         self._identity: object = None
         self._pieces = BytesIO()
         self._crc = 0
-        self.corrupt_chunks = self.corrupt_snapshots = 0
-        """Counts of CRC-32 failures: faults of memory, disk or network that TLS does not cover."""
+        self.corrupt_snapshots = 0
+        """How many snapshots failed their CRC-32: faults of memory, disk or network that TLS does not cover."""
 
     @property
     def offset(self) -> int:
@@ -55,7 +55,6 @@ class IncomingSnapshot:
         if chunk.offset != self.offset:
             return None
         if chunk.piece_crc is not None and chunk.piece_crc != crc32(chunk.data):
-            self.corrupt_chunks += 1
             return None
         self._pieces.write(chunk.data)
         self._crc = crc32(chunk.data, self._crc)

@@ -4,15 +4,16 @@ from pathlib import Path
 
 import pytest
 
-from dns.keep import ZoneFileError, encode_zone_file, load_in_steps, load_zone, write_zone_file
+from dns.keep import ZoneFileError, encode_zone_file, load_in_steps, write_zone_file
 from dns.zone import make_zone
+from node.plan.leader.builder import finish
 from tests.dns.questions import WEB_1, make_shop
 
 
 def test_kept_zone_comes_back_with_its_reverse_names(tmp_path: Path) -> None:
     write_zone_file(tmp_path / "zone", encode_zone_file(make_shop(1)))
     write_zone_file(tmp_path / "zone", encode_zone_file(make_shop(2)))
-    kept = load_zone(tmp_path / "zone")
+    kept = finish(load_in_steps(tmp_path / "zone"))
     assert kept == make_shop(2)
     assert kept is not None
     assert kept.reverse == make_shop(2).reverse
@@ -24,16 +25,16 @@ def test_large_zone_is_kept_in_pieces_and_not_read_without_one_of_them(tmp_path:
     magic, first, *pieces = encode_zone_file(zone)
     assert len(pieces) > 5
     write_zone_file(tmp_path / "zone", (magic, first, *pieces))
-    assert load_zone(tmp_path / "zone") == zone
+    assert finish(load_in_steps(tmp_path / "zone")) == zone
     assert len(list(load_in_steps(tmp_path / "zone"))) == len(pieces), "a pause after each"
     for wrong in ((first, *pieces[:-1]), (first, *pieces[1:]), pieces, (first, *pieces, pieces[-1]), (first,), ()):
         write_zone_file(tmp_path / "zone", (magic, *wrong))
         with pytest.raises(ZoneFileError):
-            load_zone(tmp_path / "zone")
+            finish(load_in_steps(tmp_path / "zone"))
 
 
 def test_no_file_is_no_zone(tmp_path: Path) -> None:
-    assert load_zone(tmp_path / "zone") is None
+    assert finish(load_in_steps(tmp_path / "zone")) is None
 
 
 @pytest.mark.parametrize(
@@ -50,4 +51,4 @@ def test_broken_file_is_named_and_not_used(tmp_path: Path, spoil: object, why: s
     write_zone_file(path, encode_zone_file(make_shop()))
     path.write_bytes(spoil(path.read_bytes()))  # type: ignore[operator]
     with pytest.raises(ZoneFileError, match=why):
-        load_zone(path)
+        finish(load_in_steps(path))

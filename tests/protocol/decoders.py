@@ -24,6 +24,7 @@ from node.consensus.proposals import SUBMIT, UNREADABLE
 from node.membership.admission import RENEW, RenewalRequest
 from node.peers import stream_messages as streams
 from node.peers.rpc import msgpack_codec
+from node.plan.leader.builder import finish
 from node.ports import ERR, OUT, LogLine
 from node.state import decode_state, encode_state
 from protocol import claim, join, messages, pki, probe, readmission, seal, tokens, wire
@@ -71,7 +72,7 @@ def _load_zone(body: bytes) -> Any:
     head = b"".join(islice(keep.encode_zone_file(make_shop()), 2))
     try:
         path.write_bytes(head + len(body).to_bytes(4, "big") + crc32(body).to_bytes(4, "big") + body)
-        return list(keep.load_in_steps(path)), keep.load_zone(path)
+        return finish(keep.load_in_steps(path))
     finally:
         path.unlink(missing_ok=True)
 
@@ -266,7 +267,6 @@ def _dns_decoders() -> tuple[Decoder, ...]:
             (frame_error,),
         ),
         Decoder("dns.messages.decode_body", dns_messages.decode_body, (body,), (frame_error,)),
-        Decoder("dns.keep.load_zone", _load_zone, (rest,), (keep.ZoneFileError,)),
         Decoder("dns.keep.load_in_steps", _load_zone, (rest,), (keep.ZoneFileError,)),
     )
 

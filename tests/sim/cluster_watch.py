@@ -69,7 +69,6 @@ class RaftWatch:
     _votes: dict[tuple[NodeId, Term], NodeId] = field(default_factory=dict)
     _written: dict[tuple[Index, Term], tuple[Entry, Term | None]] = field(default_factory=dict)
     _claimed: dict[Term, Index] = field(default_factory=dict)
-    _proposals: dict[str, Index] = field(default_factory=dict)
     checks: int = 0
     relayed: int = 0
     """Messages that learners have passed on."""
@@ -279,16 +278,6 @@ class RaftWatch:
         """What was committed after an index; rows that are purged when their time has come do not count."""
         news = [_describe(entry) for entry in self.committed[after:]]
         return ", ".join([each for each in news if "PurgeRows" not in each][:3])
-
-    def is_retry(self, entry: Entry) -> bool:
-        """Whether an entry repeats a proposal that was committed before."""
-        if entry.kind is not EntryKind.COMMAND:
-            return False
-        try:
-            proposal = decode_proposal(entry.data).id
-        except UNREADABLE:
-            return False
-        return self._proposals.setdefault(proposal, entry.index) != entry.index
 
 
 def _describe(entry: Entry) -> str:

@@ -35,21 +35,6 @@ Mode = Literal["wireguard", "vxlan"]
 TunnelKind = Literal["wireguard kernel", "wireguard-go", "vxlan"]
 
 
-def subnet_of_host(network: str, subnet_bits: int, number: int) -> str:
-    """Return the subnet at index `number`, from 0, when `network` is split into subnets of prefix `subnet_bits`."""
-    whole = IPv4Network(network)
-    if not whole.prefixlen <= subnet_bits <= 30:
-        raise ValueError(f"expected a prefix between {whole.prefixlen} and 30 for a host's subnet, got {subnet_bits}")
-    if not 0 <= number < hosts_of_network(network, subnet_bits):
-        raise ValueError(f"{network} has no /{subnet_bits} subnet number {number}")
-    return str(IPv4Network((int(whole.network_address) + (number << (32 - subnet_bits)), subnet_bits)))
-
-
-def hosts_of_network(network: str, subnet_bits: int) -> int:
-    """Return how many hosts fit into `network` if each gets a subnet with the prefix length `subnet_bits`."""
-    return 1 << max(0, subnet_bits - IPv4Network(network).prefixlen)
-
-
 def gateway_of(subnet: str) -> str:
     """Return the address of the host itself in its subnet: the first usable one."""
     return str(IPv4Network(subnet)[1])

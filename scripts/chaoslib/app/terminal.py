@@ -84,11 +84,11 @@ class Terminal:
             self.report(f"`node {line}` is not understood, or crashes: {output[-300:]}")
         return CommandResult(line, status, output, started_at)
 
-    def run_insisting(self, line: str, host: str | None = None) -> CommandResult:
+    def run_insisting(self, line: str) -> CommandResult:
         """Run a command, and once more with --overwrite if its refusal advises that."""
-        result = self.run(line, host)
+        result = self.run(line)
         if result.status == 1 and "--overwrite" in result.output.rpartition("error:")[2]:
-            return self.run(f"{line} --overwrite", host)
+            return self.run(f"{line} --overwrite")
         return result
 
     def check_advice(self) -> None:

@@ -75,8 +75,6 @@ class _ResticLine(msgspec.Struct):
     """What we need of any line of restic's JSON."""
 
     percent_done: float = 0.0
-    bytes_done: int = 0
-    files_done: int = 0
     snapshot_id: str = ""
     total_bytes_processed: int = 0
     total_size: int = 0

@@ -32,10 +32,8 @@ from node.plan.host.overlay_model import (
     address_text,
     container_addresses,
     gateway_of,
-    hosts_of_network,
     is_in_network,
     overlaps,
-    subnet_of_host,
     vxlan_mac,
 )
 from node.plan.host.overlay_rules import CHAINS, iptables_rules, render_script, script_digest
@@ -54,7 +52,7 @@ def key_of(number: int) -> bytes:
 
 def make_peer(number: int, endpoint: str = "") -> Peer:
     """Return a host as the others see it."""
-    subnet = subnet_of_host(NETWORK, 24, number)
+    subnet = f"10.42.{number}.0/24"
     where = endpoint or f"192.0.2.{number}"
     return Peer(f"{number:032x}", subnet, gateway_of(subnet), where, 51820, key_of(number))
 
@@ -336,9 +334,6 @@ def test_private_key_is_not_shown_when_a_configuration_is_printed() -> None:
 
 
 def test_address_arithmetic_covers_the_network() -> None:
-    assert subnet_of_host(NETWORK, 24, 7) == "10.42.7.0/24"
-    assert subnet_of_host(NETWORK, 26, 5) == "10.42.1.64/26"
-    assert hosts_of_network(NETWORK, 24) == 256
     assert gateway_of("10.42.7.0/24") == "10.42.7.1"
     usable = container_addresses("10.42.7.0/24")
     assert (address_text(usable[0]), address_text(usable[-1]), len(usable)) == ("10.42.7.2", "10.42.7.254", 253)
@@ -347,9 +342,6 @@ def test_address_arithmetic_covers_the_network() -> None:
     assert overlaps("10.0.0.0/8", NETWORK)
     assert not overlaps("10.43.0.0/16", NETWORK)
     assert vxlan_mac("10.42.7.1") == "0a:43:0a:2a:07:01"
-    for number, bits in ((256, 24), (-1, 24), (0, 31), (0, 8)):
-        with pytest.raises(ValueError, match=r"subnet"):
-            subnet_of_host(NETWORK, bits, number)
 
 
 def test_guard_of_vxlan_lets_the_probes_of_a_joining_host_through() -> None:
