@@ -9,6 +9,7 @@ A rotation replaces the cluster's CA in phases: hosts trust the new CA, get cert
 from collections.abc import Collection
 from typing import Literal
 
+from node.lists import abbreviate
 from node.model import Cluster, Host, State
 from node.state.tables.authority import hosts_blocking_phase
 from protocol.ids import NodeId
@@ -109,4 +110,4 @@ def _unremoved_hosts(state: State) -> list[Host]:
 
 def _names(hosts: Collection[Host]) -> str:
     names = [host.name if host.up else f"{host.name} (down)" for host in hosts]
-    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+    return abbreviate(names, MAX_NAMED)

@@ -6,6 +6,7 @@ The *orchestrator* is an environment's Kubernetes or Swarm. A *control host* run
 from collections.abc import Sequence
 
 from node.commands import RemoveHost
+from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
 
@@ -61,9 +62,7 @@ def describe_host_data(state: State, host: Host) -> list[str]:
 
 def summarize_data(state: State, host_id: int) -> str:
     """Return the data that is lost with a host in one line; empty if there is none."""
-    found = describe_host_data(state, state.hosts[host_id])
-    more = f" and {len(found) - MAX_NAMED} more" if len(found) > MAX_NAMED else ""
-    return ", ".join(found[:MAX_NAMED]) + more
+    return abbreviate(describe_host_data(state, state.hosts[host_id]), MAX_NAMED)
 
 
 def check_safe_to_remove(state: State, host: Host) -> None:

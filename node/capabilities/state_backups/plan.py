@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from node.lists import abbreviate
 from node.model import State, StateBackup
 from node.model.timing import parse_interval_ms
 from node.state.jobs import has_ended
@@ -137,9 +138,5 @@ def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> lis
                 row.title for row in differing if row.desired == "running" and not has_ended(row)
             ],
         }
-        lines += [f"{host.name} {what}: {_abbreviate(names)}" for what, names in effects.items() if names]
+        lines += [f"{host.name} {what}: {abbreviate(names, MAX_NAMED)}" for what, names in effects.items() if names]
     return lines
-
-
-def _abbreviate(names: Sequence[str]) -> str:
-    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")

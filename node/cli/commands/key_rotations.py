@@ -10,6 +10,7 @@ from typing import Any
 from node.cli.commands.rotations import command, confirm_rotation, follow_rotation, read_cluster, rotation_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, pass_session
+from node.lists import abbreviate
 
 Json = dict[str, Any]
 
@@ -72,14 +73,9 @@ def _describe(rotation: Json, number: int) -> list[str]:
         return ["waiting for the leader" if rotation["step"] == "done" else "waiting for an earlier rotation"]
     if rotation["number"] > number or rotation["step"] == "done":
         return []
-    return [f"{_STEPS[rotation['step']]}: waiting for {_join(rotation['waitingFor']) or 'the leader'}"]
+    return [f"{_STEPS[rotation['step']]}: waiting for {abbreviate(rotation['waitingFor'], MAX_NAMED) or 'the leader'}"]
 
 
 def _describe_down_hosts(rotation: Json) -> list[str]:
-    return (
-        [f"These hosts are down, and follow when they are back: {_join(down)}."] if (down := rotation["down"]) else []
-    )
-
-
-def _join(names: list[str]) -> str:
-    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+    down = abbreviate(rotation["down"], MAX_NAMED)
+    return [f"These hosts are down, and follow when they are back: {down}."] if down else []

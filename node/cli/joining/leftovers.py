@@ -14,6 +14,7 @@ from dns.control import ControlError, lock_path_of, remove_lock, terminate_serve
 from node.config import KUBELET_MARK
 from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
 from node.installation.container import on_host
+from node.lists import abbreviate
 from node.network.overlay.overlay import FAILURES, Overlay
 from node.plan.host.overlay import OverlayLeftovers
 from node.plan.host.spec import CLUSTER_LABEL
@@ -90,8 +91,7 @@ class Leftovers(msgspec.Struct, frozen=True):
     def describe(self) -> str:
         """Describe the leftovers in one line; empty on a clean host."""
         names = sorted(self.engine.containers.values())
-        more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-        parts = [f"containers ({', '.join(names[:MAX_NAMES])}{more})"] if names else []
+        parts = [f"containers ({abbreviate(names, MAX_NAMES)})"] if names else []
         parts += [f"the Docker network {name}" for name in self.engine.networks]
         parts += ["the overlay's tunnel, routes and rules"] if self.overlay.is_any else []
         parts += ["Kubernetes' kubelet and pods"] if self.has_kubelet else []

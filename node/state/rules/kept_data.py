@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from node.lists import abbreviate
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
@@ -53,7 +54,7 @@ def abandoned_data(
                 if inherits_volume(before, each) and not inherits_volume(after, each)
             )
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
-    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+    return abbreviate(names, MAX_NAMED)
 
 
 def without_relative_paths(service: ServiceT, targets: Collection[str] | None = None) -> ServiceT:

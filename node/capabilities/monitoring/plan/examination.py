@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from node.lists import abbreviate
 from protocol.join import Finding
 
 MAX_PAIRS = 300
@@ -113,17 +114,13 @@ def _row_of(group: Sequence[LocatedFinding]) -> Row:
         finding = msgspec.structs.replace(finding, detail=f"for example: {finding.detail}")
     edges = [(each.host, each.to) for each in group if each.to is not None]
     if not edges:
-        return row_of(finding, _abbreviate(hosts), hosts)
+        return row_of(finding, abbreviate(hosts, MAX_NAMED), hosts)
     if finding.level == "ok":
         return row_of(finding, f"{len(edges)} edge{'s' * (len(edges) > 1)}")
-    where = f"{_abbreviate(hosts)} → {_abbreviate(list(dict.fromkeys(to for _, to in edges)))}"
+    targets = list(dict.fromkeys(to for _, to in edges))
+    where = f"{abbreviate(hosts, MAX_NAMED)} → {abbreviate(targets, MAX_NAMED)}"
     return row_of(finding, where, edges=[{"from": host, "to": to} for host, to in edges])
 
 
 def _without_port(check: str) -> str:
     return check.rstrip("0123456789").rstrip()
-
-
-def _abbreviate(names: Sequence[str]) -> str:
-    more = len(names) - MAX_NAMED
-    return ", ".join(names[:MAX_NAMED]) + (f" and {more} more" if more > 0 else "")
