@@ -1,24 +1,19 @@
 """Step 21 of the walk-through: two of the three voters are lost for good, and the third goes on."""
 
 from scripts.demolib.acts import NGINX_1, NGINX_2, place_of
-from scripts.demolib.cluster import CLUSTER, Cluster
+from scripts.demolib.cluster import CLUSTER
 from scripts.demolib.site import SERVICE
 from scripts.demolib.stage import Stage
 from scripts.demolib.watch import watching
-from scripts.demolib.worlds import LabWorld
+from scripts.demolib.worlds import lab_cluster
 
 LEFT, LOST = "h1", ("h2", "h3")
 WITNESS = "witness"
 
 
-def _cluster(stage: Stage) -> Cluster:
-    assert isinstance(stage.world, LabWorld)
-    return stage.world.cluster
-
-
 def lose_the_majority(stage: Stage) -> None:
     """Two hosts lose their power."""
-    cluster = _cluster(stage)
+    cluster = lab_cluster(stage)
     stage.run(LEFT, f"node container create {WITNESS} corral-test/glibc --host {LEFT}")
     target = next(name for name in (NGINX_1, NGINX_2) if place_of(stage, name) == LEFT)
     stage.notes["target"] = target
@@ -31,7 +26,7 @@ def lose_the_majority(stage: Stage) -> None:
 
 def recover(stage: Stage) -> None:
     """The commands of docs/guides/recovery.md, while a container watches another."""
-    cluster, target = _cluster(stage), stage.notes["target"]
+    cluster, target = lab_cluster(stage), stage.notes["target"]
     stage.until("gossip has given both up", lambda: cluster.node(LEFT, "recover", "--dry-run", check=False) or None)
     stage.say(f"from here on {WITNESS} looks up and pings {target} again and again")
     with watching(cluster, LEFT, WITNESS, target) as seen:

@@ -9,16 +9,11 @@ from scripts.demolib.acts import HOSTS, NGINX_1, NGINX_2, address_of, place_of
 from scripts.demolib.cluster import CLUSTER, Cluster, find_in_docker
 from scripts.demolib.stage import Stage
 from scripts.demolib.watch import watching
-from scripts.demolib.worlds import LabWorld
+from scripts.demolib.worlds import lab_cluster
 from scripts.demolib.writer import Writer
 
 WATCHER = "tools_watcher_1"
 SERVICE = "nginx-alpine-service.nginx-app-stack"
-
-
-def _cluster(stage: Stage) -> Cluster:
-    assert isinstance(stage.world, LabWorld)
-    return stage.world.cluster
 
 
 def _pictures(cluster: Cluster) -> dict[str, str]:
@@ -48,7 +43,7 @@ def _running_on(stage: Stage, host: str) -> set[str]:
 
 def cut_second_host(stage: Stage) -> None:
     """h2's cable is pulled."""
-    cluster = _cluster(stage)
+    cluster = lab_cluster(stage)
     here, there = (next(n for n in (NGINX_1, NGINX_2) if place_of(stage, n) == host) for host in ("h1", "h2"))
     own = address_of(stage, here)
     stage.notes["before"] = _id_of(cluster, "h2", there)
@@ -81,7 +76,7 @@ def write_without_second_host(stage: Stage) -> None:
 
 def heal_second_host(stage: Stage) -> None:
     """h2 is back."""
-    cluster = _cluster(stage)
+    cluster = lab_cluster(stage)
     here, there = stage.notes["here"], stage.notes["there"]
     both = {address_of(stage, here), address_of(stage, there)}
     stage.say("h2's cable is plugged in again")
@@ -130,7 +125,7 @@ def _watch(stage: Stage) -> Iterator[None]:
     if not stage.world.has_kernel:
         yield
         return
-    cluster = _cluster(stage)
+    cluster = lab_cluster(stage)
     stage.run("h1", "node service create tools/watcher corral-test/glibc --create-stack")
     host = place_of(stage, WATCHER)
     target = next(name for name in (NGINX_1, NGINX_2) if place_of(stage, name) != host)
@@ -151,7 +146,7 @@ def never_notice(stage: Stage) -> None:
 def adopt(stage: Stage) -> None:
     """The killed daemon starts again."""
     stage.launch(stage.notes["leader"], "node start", first=False)
-    same = str(_pictures(_cluster(stage))) == stage.notes["pictures"]
+    same = str(_pictures(lab_cluster(stage))) == stage.notes["pictures"]
     stage.expect("the same containers run, none was restarted", same)
     stage.until("all three are voters and alive", functools.partial(_all_alive, stage))
 

@@ -6,10 +6,9 @@ h1 starts the cluster and stays in the first environment; people type there.  Th
 import json
 from dataclasses import dataclass
 
-from scripts.demolib.cluster import Cluster
 from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Act, Stage, Step
-from scripts.demolib.worlds import LabWorld
+from scripts.demolib.worlds import lab_cluster
 
 DESK, HOSTS = "h1", ("h2", "h3", "h4")
 PORT = 30080
@@ -130,7 +129,7 @@ class Tour:
         def leading() -> str | None:
             return next((host for host in HOSTS if stage.world.run(host, self.leads, SLOW).returncode == 0), None)
 
-        cluster, dead = _cluster(stage), stage.until("one control host leads", leading)
+        cluster, dead = lab_cluster(stage), stage.until("one control host leads", leading)
         stage.say(f"{dead} leads, and loses its power")
         cluster.lab.kill(dead)
         stage.until("Corral has noticed", lambda: "reconnecting" in cluster.node(DESK, "host", "ls"), timeout=SLOW)
@@ -144,7 +143,7 @@ class Tour:
         self._wait_for_control(stage)
 
     def remove_a_host(self, stage: Stage) -> None:
-        host, lab = HOSTS[-1], _cluster(stage).lab
+        host, lab = HOSTS[-1], lab_cluster(stage).lab
         stage.run(host, "node leave --yes", timeout=SLOW)
         stage.until("its daemon has ended", lambda: not lab.daemons(host))
         stage.expect("no program, interface or container is left", stage.run(host, _TRACES) == "")
@@ -166,16 +165,11 @@ class Tour:
 
     def _wait_for_control(self, stage: Stage) -> None:
         def is_whole() -> bool:
-            rows = json.loads(_cluster(stage).node(DESK, self.name, "status", "--json", check=False) or "[]")
+            rows = json.loads(lab_cluster(stage).node(DESK, self.name, "status", "--json", check=False) or "[]")
             return [(row["control"], row["phase"]) for row in rows] == [(True, "ready")] * len(HOSTS)
 
         stage.until("three control hosts are ready", is_whole, timeout=SLOW)
         stage.run(DESK, f"node {self.name} status --wait", timeout=SLOW)
-
-
-def _cluster(stage: Stage) -> Cluster:
-    assert isinstance(stage.world, LabWorld)
-    return stage.world.cluster
 
 
 def _serving(stage: Stage) -> list[str]:

@@ -4,10 +4,9 @@ import functools
 import re
 import signal
 
-from scripts.demolib.cluster import Cluster
 from scripts.demolib.stage import Stage
 from scripts.demolib.upgrades import NEW_IMAGE, OLD_IMAGE
-from scripts.demolib.worlds import LabWorld
+from scripts.demolib.worlds import lab_cluster
 from scripts.lablib.pebble import Pebble, pebble_in_lab
 
 NAME, SERVICE = "www.example.com", "site/web"
@@ -18,14 +17,9 @@ CURL = f"curl -sS --cacert {ROOT}"
 LOAD = f"wrk -t1 -c8 -d10m --timeout 10s https://{NAME}/"
 
 
-def _cluster(stage: Stage) -> Cluster:
-    assert isinstance(stage.world, LabWorld)
-    return stage.world.cluster
-
-
 def _pebble(stage: Stage) -> Pebble:
     """Start the ACME server; it and its DNS stay until the step ends."""
-    lab = _cluster(stage).lab
+    lab = lab_cluster(stage).lab
     stage.say(f"pebble stands in for Let's Encrypt, and DNS has the addresses of {' and '.join(SERVERS)} for {NAME}")
     pebble = stage.props.enter_context(pebble_in_lab(lab))
     pebble.point(NAME, [lab.address(host) for host in SERVERS])
@@ -36,7 +30,7 @@ def _pebble(stage: Stage) -> Pebble:
 
 def publish(stage: Stage) -> None:
     """One line, and the certificate comes by itself."""
-    cluster, pebble = _cluster(stage), _pebble(stage)
+    cluster, pebble = lab_cluster(stage), _pebble(stage)
     said = stage.run(VISITOR, f"getent hosts {NAME}")
     stage.expect("the name has two addresses", len(said.splitlines()) == len(SERVERS))
     stage.run("h1", "node setting set acme.ca --file /run/pebble.pem")
@@ -58,7 +52,7 @@ def visit_every_host(stage: Stage) -> None:
     """Whichever address a client takes."""
     certificates = set()
     for host in SERVERS:
-        address = _cluster(stage).lab.address(host)
+        address = lab_cluster(stage).lab.address(host)
         line = f"{CURL} --resolve {NAME}:443:{address} https://{NAME}/"
         stage.until(f"{host} serves the site, and curl trusts it", functools.partial(_answers, stage, line))
         stage.run(VISITOR, line)
@@ -72,7 +66,7 @@ def visit_every_host(stage: Stage) -> None:
 def upgrade_under_load(stage: Stage) -> None:
     """Requests without a pause, from before the upgrade until after it."""
     stage.say(f"from here on {VISITOR} runs: {LOAD}")
-    load = _cluster(stage).lab.spawn(VISITOR, LOAD.split())
+    load = lab_cluster(stage).lab.spawn(VISITOR, LOAD.split())
     stage.props.callback(load.kill)
     stage.run("h1", f"node service upgrade {SERVICE} {NEW_IMAGE} --start-first --finish")
     stage.expect("the site has the new image", NEW_IMAGE in stage.run(VISITOR, f"{CURL} https://{NAME}/"))

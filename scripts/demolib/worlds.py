@@ -7,6 +7,7 @@ from pathlib import Path
 
 from scripts.demolib.api import Answer, ask
 from scripts.demolib.cluster import Cluster, check_program
+from scripts.demolib.stage import Stage
 from scripts.lablib import Lab
 from scripts.lablib.errors import LabError
 from scripts.lablib.layout import REPO
@@ -157,3 +158,9 @@ class LightWorld:
         home = str(node.folder / "home")
         socket = str(node.run / "api.sock")
         return {**ours, "PATH": f"{front}:{ours.get('PATH', '')}", "HOME": home, "CORRAL_SOCKET": socket}
+
+
+def lab_cluster(stage: Stage) -> Cluster:
+    """Return the cluster of a stage that plays on lab hosts."""
+    assert isinstance(stage.world, LabWorld)
+    return stage.world.cluster

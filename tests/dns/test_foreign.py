@@ -11,6 +11,7 @@ from dns import foreign, wire
 from dns.answer import ChaseCname, answer_query
 from dns.wire import Query
 from dns.zone import Alias, make_zone
+from tests.dns.outside import answer
 from tests.dns.questions import ask, read
 
 
@@ -18,14 +19,6 @@ def query_of(message: bytes) -> Query:
     query = wire.parse_query(message)
     assert isinstance(query, Query)
     return query
-
-
-def answered(sent: bytes, count: int = 1, rcode: int = 0) -> bytes:
-    reply = DNSRecord.parse(sent).reply(ra=1, aa=0)
-    reply.header.rcode = rcode
-    for number in range(count):
-        reply.add_answer(RR(str(reply.q.qname), rtype=1, ttl=300, rdata=A(f"192.0.2.{number}")))
-    return bytes(reply.pack())
 
 
 def test_question_goes_out_with_our_id_and_none_of_the_askers_options() -> None:
@@ -37,15 +30,15 @@ def test_question_goes_out_with_our_id_and_none_of_the_askers_options() -> None:
 @pytest.mark.parametrize("spoil", [lambda m: b"\0\0" + m[2:], lambda m: m[:2] + b"\1" + m[3:], lambda m: m[:8]])
 def test_answer_is_believed_with_id_and_question_only(spoil: object) -> None:
     sent = foreign.encode_question(query_of(ask("example.com")), 0xBEEF)
-    received = answered(sent)
+    received = answer(sent)
     assert foreign.is_answer_to(sent, received)
     assert not foreign.is_answer_to(sent, spoil(received))  # type: ignore[operator]
-    assert not foreign.is_answer_to(sent, answered(foreign.encode_question(query_of(ask("example.org")), 0xBEEF)))
+    assert not foreign.is_answer_to(sent, answer(foreign.encode_question(query_of(ask("example.org")), 0xBEEF)))
 
 
 def test_answer_is_handed_on_with_the_askers_id_and_letters() -> None:
     query = query_of(ask("eXample.com"))
-    reply = foreign.rewrite_response(query, answered(foreign.encode_question(query, 1)), 512)
+    reply = foreign.rewrite_response(query, answer(foreign.encode_question(query, 1)), 512)
     assert reply[:2] == b"\x12\x34"
     assert reply[12 : 12 + len(query.question)] == query.question
     assert str(read(reply).rr[0].rdata) == "192.0.2.0"
@@ -54,14 +47,14 @@ def test_answer_is_handed_on_with_the_askers_id_and_letters() -> None:
 def test_denied_aaaa_becomes_an_empty_answer_and_denied_a_does_not() -> None:
     for qtype, rcode in (("AAAA", wire.NOERROR), ("A", wire.NXDOMAIN)):
         query = query_of(ask("example.com", qtype))
-        received = answered(foreign.encode_question(query, 1), 0, wire.NXDOMAIN)
+        received = answer(foreign.encode_question(query, 1), 0, wire.NXDOMAIN)
         assert read(foreign.rewrite_response(query, received, 512)).header.rcode == rcode
 
 
 @pytest.mark.parametrize(("edns", "limit"), [(None, 512), (1232, 1232)])
 def test_long_answer_is_cut_at_a_record_with_tc(edns: int | None, limit: int) -> None:
     query = query_of(ask("example.com", edns=edns))
-    reply = foreign.rewrite_response(query, answered(foreign.encode_question(query, 1), 200), limit)
+    reply = foreign.rewrite_response(query, answer(foreign.encode_question(query, 1), 200), limit)
     record = read(reply)
     assert limit - 20 < len(reply) <= limit
     assert record.header.tc == 1
@@ -85,7 +78,7 @@ def test_chase_answers_with_alias_and_what_it_leads_to() -> None:
 
 def test_chase_has_as_many_addresses_as_fit() -> None:
     chase = ChaseCname(query_of(ask("example.com")), "example.com", ())
-    reply = foreign.answer_chase(chase, answered(ask("example.com"), 200), 512)
+    reply = foreign.answer_chase(chase, answer(ask("example.com"), 200), 512)
     assert 512 - 16 < len(reply) <= 512
     assert len(read(reply).rr) == 30
 

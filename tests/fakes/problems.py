@@ -5,18 +5,13 @@ from typing import Any
 from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem
 from node.model import State
+from node.plan.leader.builder import finish
 from protocol.ids import NodeId
 
 
 def problems_in(state: State, now: int | None = None, **view: Any) -> list[Problem]:
     """Return them as a node sees them that is none of the hosts, unless `view` says so."""
-    work = find_problems(state, LocalView(**{"node": NodeId("0"), **view}), now or state.last_at)
-    while True:
-        try:
-            next(work)
-        except StopIteration as end:
-            found: list[Problem] = end.value
-            return found
+    return finish(find_problems(state, LocalView(**{"node": NodeId("0"), **view}), now or state.last_at))
 
 
 def problem_texts(state: State) -> list[str]:
