@@ -6,6 +6,7 @@ import { TextField } from "../parts/form.tsx";
 import { Choice, Flag, Fold, Lines, type Option, PairsField, Several } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
 import { type Changes, type Config, formOf, type LaunchForm } from "./form.ts";
+import type { Inputs } from "./inputs.ts";
 import { Ports } from "./ports.tsx";
 import { Scheduling } from "./scheduling.tsx";
 import { words } from "./words.ts";
@@ -20,11 +21,6 @@ interface Spec {
 export const specOf = (name: string, type = "launchConfig"): Spec | undefined =>
   schemas.value?.get(type)?.resourceFields[name] as Spec | undefined;
 
-type KeysOf<T> = { [K in keyof LaunchForm]: LaunchForm[K] extends T ? K : never }[keyof LaunchForm];
-type TextKey = KeysOf<string>;
-type FlagKey = KeysOf<boolean>;
-type ListKey = Exclude<KeysOf<readonly string[]>, TextKey>;
-
 export interface LaunchProps {
   readonly config: Config;
   readonly changes: Changes;
@@ -35,17 +31,6 @@ export interface LaunchProps {
   readonly isSidekick: boolean;
   /** More groups. */
   readonly children?: ComponentChildren;
-}
-
-/** What the groups need to show inputs: the form, and functions that make an input for a field. */
-export interface Inputs {
-  readonly form: LaunchForm;
-  readonly error: Error | null;
-  readonly set: <K extends keyof LaunchForm>(name: K, value: LaunchForm[K]) => void;
-  readonly text: (name: TextKey, label: string, more?: { hint?: string; placeholder?: string }) => JSX.Element | null;
-  readonly flag: (name: FlagKey, label: string) => JSX.Element | null;
-  readonly lines: (name: ListKey, label: string, placeholder?: string) => JSX.Element | null;
-  readonly several: (name: ListKey, label: string) => JSX.Element | null;
 }
 
 function inputsFor({ config, changes, onChange, error }: LaunchProps): Inputs {

@@ -3,8 +3,8 @@ import { store } from "../context.ts";
 import { Field } from "../parts/form.tsx";
 import { Choice, Flag, Remove } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
-import type { Inputs } from "./fields.tsx";
 import { APART, isSame, type Rule, type RuleKind, type RuleWish } from "./form.ts";
+import type { Inputs } from "./inputs.ts";
 import { words } from "./words.ts";
 
 export function Scheduling({ form, set, error, isSidekick }: Inputs & { isSidekick: boolean }) {
