@@ -11,7 +11,6 @@ from random import Random
 from typing import Any, cast
 
 import trio
-from trio.testing import MockClock
 
 from node import commands as c
 from node.capabilities.volumes.mover import VolumeMover
@@ -29,6 +28,7 @@ from node.runtime.error_groups import first_error
 from node.state import apply
 from node.state.tables.volume_moves import open_moves
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack
+from tests.sim.cluster import run_seeded
 
 FOLDER = "/rows"
 
@@ -169,13 +169,7 @@ class MovesStory:
         return f"{len(self.log)} {len(self.rows)}"
 
     def run(self) -> None:
-        scheduling = cast(Any, trio)._core._run
-        before, scheduling._ALLOW_DETERMINISTIC_SCHEDULING = scheduling._ALLOW_DETERMINISTIC_SCHEDULING, True
-        scheduling._r.seed(self.seed)
-        try:
-            trio.run(self._live, clock=MockClock(autojump_threshold=0))
-        finally:
-            scheduling._ALLOW_DETERMINISTIC_SCHEDULING = before
+        run_seeded(self.seed, self._live)
 
     def commit(self, command: c.AnyCommand) -> Done | Refused:
         applied = apply(self.log[-1], command, at=now_ms())
