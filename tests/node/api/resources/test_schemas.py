@@ -14,14 +14,14 @@ from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.differences import CAPTURED, DIFFERENCES
 
-CONTRACT = Path(os.environ.get("CORRAL_RANCHER_CONTRACT", Path(__file__).parents[4] / "../shared/rancher-v1"))
+CONTRACT = os.environ.get("CORRAL_RANCHER_CONTRACT")
 """A folder with the `/v1/schemas` of a Rancher 1.0 server for each role. Without it, the comparisons are skipped."""
 
 
 def load(role: str) -> dict[str, Any]:
-    path = CONTRACT / f"schemas-{role}.json"
-    if not path.exists():
-        pytest.skip(f"no captured schemas in {CONTRACT}")
+    if not CONTRACT:
+        pytest.skip("no captured schemas: CORRAL_RANCHER_CONTRACT is not set")
+    path = Path(CONTRACT, f"schemas-{role}.json")
     return {schema["id"]: schema for schema in json.loads(path.read_text())["data"]}
 
 
