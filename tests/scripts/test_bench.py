@@ -137,8 +137,8 @@ def test_deploy_compares_the_medians(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_dns_takes_the_median_of_the_ratios(monkeypatch: pytest.MonkeyPatch) -> None:
     judge = load("dns", monkeypatch).judge
-    assert str(judge([(70.0, 100.0), (1.0, 100.0), (900.0, 100.0)])) == "dns: 0.70, goal 0.7 of dnsmasq: holds"
-    assert not judge([(69.0, 100.0)]).holds
+    assert str(judge([(100.0, 100.0), (1.0, 100.0), (900.0, 100.0)])) == "dns: 1.00, goal 1.0 of dnsmasq: holds"
+    assert not judge([(99.0, 100.0)]).holds
 
 
 def test_footprint_takes_the_costliest_of_each_whatever_its_host(monkeypatch: pytest.MonkeyPatch) -> None:
