@@ -137,7 +137,8 @@ def _effects(
     for host_id, outcome in outcomes.items():
         host = state.hosts[host_id]
         why = "does not answer" if outcome == "silent" else "trusts another CA"
-        data = f"; services wait for its data: {found}" if (found := summarize_data(state, host_id)) else ""
+        found = summarize_data(state, host_id, is_given_up=True)
+        data = f"; services wait for its data: {found}" if found else ""
         fate = "rejoins, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
         lines.append(f"{host.name} at {host.address} {fate}.")
     had, has = (sum(row.secret is not None for row in secret_rows(each)) for each in (state, restored.state))

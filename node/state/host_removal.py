@@ -47,22 +47,24 @@ def is_only_control(state: State, host: Host) -> bool:
     return host.orchestrator is not None and host.orchestrator.is_control and not _other_controls(state, host)
 
 
-def describe_host_data(state: State, host: Host) -> list[str]:
+def describe_host_data(state: State, host: Host, *, is_given_up: bool = False) -> list[str]:
     """Describe the data that removing `host` would lose, one string for each volume or folder.
 
-    If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first.
+    If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first. It says
+    how to save them, unless a recovery gives the host up (`is_given_up`).
     """
     found = describe_data(state, data_on_host(state, host.id))
     if not is_only_control(state, host):
         return found
     chosen = state.environments[host.environment_id].orchestration
     name = "its orchestrator" if chosen == "cattle" else chosen.capitalize()
-    return [f"all objects of {name} (`node host deactivate {host.name}` hands them to another active host)", *found]
+    advice = "" if is_given_up else f" (`node host deactivate {host.name}` hands them to another active host)"
+    return [f"all objects of {name}{advice}", *found]
 
 
-def summarize_data(state: State, host_id: int) -> str:
+def summarize_data(state: State, host_id: int, *, is_given_up: bool = False) -> str:
     """Return the data that is lost with a host in one line; empty if there is none."""
-    return abbreviate(describe_host_data(state, state.hosts[host_id]), MAX_NAMED)
+    return abbreviate(describe_host_data(state, state.hosts[host_id], is_given_up=is_given_up), MAX_NAMED)
 
 
 def check_safe_to_remove(state: State, host: Host) -> None:

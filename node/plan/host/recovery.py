@@ -146,7 +146,7 @@ def describe_recovery(before: State, after: State, survey: Survey, founder: Node
     """Summarize a recovery that leads from `before`, the state at the end of the founder's log, to `after`."""
     names, lost = host_names(before), lost_voters(survey, founder)
     hosts = [host for host in before.hosts.values() if host.removed is None]
-    data = {host.name: summarize_data(after, host.id) for host in hosts if host.node in lost}
+    data = {host.name: summarize_data(after, host.id, is_given_up=True) for host in hosts if host.node in lost}
     return RecoveryPlan(
         founder=founder,
         founder_name=names[founder],

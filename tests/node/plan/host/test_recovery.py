@@ -87,7 +87,8 @@ def test_lost_managers_stay_only_if_none_survives_and_the_plan_names_those_that_
         before = done(before, ReportOrchestrator(node=node_id(number), status=status))
     after = recovered_state(before, H3, Index(99), (H1, H2), 1, Random(1))
     assert {host.name for host in after.hosts.values() if host.is_placeholder} == kept
-    assert describe_recovery(before, after, {H3: report()}, H3, 0).stranded_data.keys() == kept
+    plan = describe_recovery(before, after, {H3: report()}, H3, 0)
+    assert plan.stranded_data == dict.fromkeys(kept, "all objects of Swarm")
 
 
 def test_state_remembers_only_the_latest_hosts_that_were_given_up() -> None:
