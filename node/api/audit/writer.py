@@ -18,6 +18,7 @@ from node.model import AuditEntry, RefusedError
 from node.model.fairness import round_robin
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
+from node.state.tables.audit import LOGIN
 from protocol.ids import NodeId
 
 BATCH_DELAY = 0.5
@@ -34,6 +35,8 @@ MAX_REFUSED = 60
 """Most kinds of refusals of authenticated callers per write; further kinds share one entry."""
 MAX_ANONYMOUS_REFUSED = 20
 """Like MAX_REFUSED, for callers who are not authenticated."""
+MAX_FIRST_LOGINS = 10
+"""Most addresses in one REFUSAL_REPORT_INTERVAL whose first failed login is written without waiting for its end."""
 
 log = logging.getLogger("corral.audit")
 
@@ -80,6 +83,10 @@ class Backlog:
         self._anonymous_refused = RefusalCounter(MAX_ANONYMOUS_REFUSED)
         self._refused_at = -inf
         """When refusals may be reported again."""
+        self._first_logins = RefusalCounter(MAX_FIRST_LOGINS)
+        """Failed logins that go into the next batch."""
+        self._login_clients: set[str | None] = set()
+        """The addresses that had such a login since refusals were last reported."""
         self._lost = 0
         self._latest = 0
 
@@ -87,7 +94,11 @@ class Backlog:
         """Queue an entry; a full backlog then drops one.  Its `created` time is raised if needed to be unique."""
         self._latest = max(entry.created, self._latest + 1)
         entry = msgspec.structs.replace(entry, created=self._latest)
-        if entry.code >= 400:
+        if entry.code >= 400 and now < self._refused_at and self._is_first_login(entry):
+            self._login_clients.add(entry.client)
+            self._first_logins.add(entry)
+            self._since = min(self._since, now)
+        elif entry.code >= 400:
             (self._anonymous_refused if entry.auth_type is None else self._refused).add(entry)
         else:
             self._entries.append(entry)
@@ -97,6 +108,10 @@ class Backlog:
             if not self._lost:
                 log.warning("the audit log accepts no entries: changes from now on will be missing in it")
             self.lose(1)
+
+    def _is_first_login(self, entry: AuditEntry) -> bool:
+        is_new = entry.client not in self._login_clients and len(self._login_clients) < MAX_FIRST_LOGINS
+        return entry.event == LOGIN and is_new
 
     def lose(self, entries: int) -> None:
         """Record that this many entries were dropped; a later batch reports them as an `audit.lost` entry."""
@@ -112,6 +127,7 @@ class Backlog:
     def take(self, now: float) -> tuple[AuditEntry, ...]:
         """Return the entries to write now, and remove them from the backlog."""
         taken = [self._entries.popleft() for _ in range(min(MAX_BATCH, len(self._entries)))]
+        taken += self._first_logins.take()
         self._since = self._since if self._entries else inf
         if self._lost and not self._entries:
             self._latest += 1
@@ -120,6 +136,7 @@ class Backlog:
         if now >= self._refused_at and (self._refused or self._anonymous_refused):
             taken += self._refused.take() + self._anonymous_refused.take()
             self._refused_at = now + REFUSAL_REPORT_INTERVAL
+            self._login_clients.clear()
         return tuple(taken)
 
 

@@ -12,6 +12,7 @@ from node.api.audit.writer import (
     MAX_ANONYMOUS_REFUSED,
     MAX_ATTEMPTS,
     MAX_BATCH,
+    MAX_FIRST_LOGINS,
     MAX_REFUSED,
     MAX_WAITING,
     REFUSAL_REPORT_INTERVAL,
@@ -22,7 +23,7 @@ from node.commands import AnyCommand, RecordAudit, encode_command
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.model import AuditEntry, AuditRow, Done
 from node.runtime.supervisor import Supervisor
-from node.state.tables.audit import MAX_TEXT, MAX_WORD
+from node.state.tables.audit import LOGIN, MAX_TEXT, MAX_WORD
 from tests.fakes.replica import ME, START, FakeReplica
 from tests.node.api.client import Client, make_stack
 from tests.node.api.world import OWN, World
@@ -169,6 +170,20 @@ def test_same_refusal_again_and_again_is_one_entry_a_minute() -> None:
     assert len(written) == 600 / REFUSAL_REPORT_INTERVAL
     assert written[0].times == 1, "the first one is told at once"
     assert {each.times for each in written[1:]} == {60}
+
+
+def test_first_failed_login_of_a_few_addresses_does_not_wait_for_the_next_report() -> None:
+    backlog, clients = Backlog(), [f"192.0.2.{number}" for number in range(MAX_FIRST_LOGINS + 1)]
+    backlog.add(entry(code=403), 0)
+    backlog.take(0)
+    for start in (0, REFUSAL_REPORT_INTERVAL):
+        for client in sorted(clients * 3):
+            backlog.add(entry(event=LOGIN, code=401, auth_type=None, client=client), start + 1)
+        assert backlog.due_at() == start + 1 + BATCH_DELAY
+        first = backlog.take(backlog.due_at())
+        assert [(each.client, each.times) for each in first] == [(each, 1) for each in sorted(clients)[:-1]]
+        assert backlog.due_at() == start + REFUSAL_REPORT_INTERVAL
+        assert sum(each.times for each in backlog.take(backlog.due_at())) == 3 * len(clients) - len(first)
 
 
 def test_strangers_from_everywhere_are_a_few_entries() -> None:
