@@ -90,6 +90,9 @@ class Target:
             type_ = re.sub("(Create|Update|Request)$", "", name[0].lower() + name[1:])
             if name.endswith(("Create", "Update", "Request", "Input")) and type_ in self._schemas:
                 _narrow(schema, {} if name.endswith("Update") else self._maker.body(type_))
+        # With `dryRun`, or a random `ifPlan`, no stack would be stored.
+        document["paths"]["/v1/environments"]["post"]["parameters"] = []
+        document["paths"]["/v1/environments/{id}/actions/upgrade"]["post"]["parameters"] = []
         return document
 
 

@@ -10,6 +10,7 @@ from typing import Literal
 
 from node.api.definitions import BY_ID, DEFINITIONS, listed_types
 from node.api.definitions.definition import Action, Definition, Field
+from node.api.definitions.stack_plans import DRY_RUN, IF_PLAN, STACK_PLAN
 from node.api.definitions.unsupported import UNSUPPORTED
 from node.api.resources.inputs import Mode
 from node.api.resources.listing import DEFAULT_LIMIT, MAX_LIMIT
@@ -31,9 +32,9 @@ environment, and an *environment* is a stack. `GET /v1/schemas` says what your o
   may stand for an array. A body that fits its schema can still get 422 for a rule that no schema expresses.
 - **Browsers:** hosts send no CORS headers, so a page of another site can show this document but not call the API.
 
-Left out are websockets, `/v1-catalog`, the proxies below `/r`, `/metrics`, webhook URLs, logging in and joining,
-Rancher's types that are always empty, its actions and input fields that are not supported, and query parameters of
-single operations, such as `dryRun`. The reference of the API in Corral's documentation describes those.
+Not described are websockets, `/v1-catalog`, the proxies below `/r`, `/metrics`, webhook URLs, joining, logging in with
+a browser, logging out, the parameters of log files, Rancher's types that are always empty, and its actions and input
+fields that are not supported. The reference of the API in Corral's documentation describes those.
 """
 
 _STRING: Json = {"type": "string"}
@@ -99,17 +100,57 @@ _PARAMETERS = {
 }
 _LIST_PARAMETERS = ("limit", "marker", "sort", "order", "fields")
 
+_TRUE: Json = {"type": "string", "enum": ["true"]}
+_PLAN = (
+    _parameter(DRY_RUN, "query", _TRUE, "Change nothing, and return the plan with status 200."),
+    _parameter(IF_PLAN, "query", _STRING, "Refuse with 412 unless the plan still has this `digest`."),
+)
+_HOST_REMOVAL = (
+    _parameter("loseData", "query", _TRUE, "Remove the host even if data or an orchestrator's majority is lost."),
+    _parameter("machine", "query", {"type": "string", "enum": ["destroy", "keep"]}, "Required for a cloud machine."),
+)
+_PERIOD = (_parameter("period", "query", {"type": "string", "enum": ["hour", "day"]}, "How far to look back."),)
+_OWN_PARAMETERS = {
+    **dict.fromkeys(("createEnvironment", "upgradeEnvironment"), _PLAN),
+    **dict.fromkeys(("deleteHost", "removeHost"), _HOST_REMOVAL),
+    **{f"getUsageOf{each}": _PERIOD for each in ("Host", "Container", "Service", "LoadBalancerService")},
+    "listForecasts": (
+        _parameter("lose", "query", _STRING, "Forecast the loss of these hosts; ids, separated by commas."),
+        _parameter("drain", "query", _STRING, "Forecast the drain of these hosts instead."),
+        _parameter("zone", "query", _STRING, "Forecast the loss of this zone instead."),
+    ),
+    "listHistoryEvents": (_parameter("of", "query", _STRING, "Only the events of the object with this id or name."),),
+    "listProjects": (_parameter("all", "query", _TRUE, "For administrators: also the environments of others."),),
+}
+"""The query parameters that only single operations take, by operation id."""
+
+_LOGIN_INPUT: Json = {
+    "type": "object",
+    "required": ["code"],
+    "properties": {
+        "code": {**_SCALARS["password"], "description": "`LOGIN:PASSWORD`."},
+        "secondFactor": {**_STRING, "description": "The one-time code, if the account has a second factor."},
+    },
+}
+_TOKEN: Json = {
+    "type": "object",
+    "required": ["jwt", "accountId"],
+    "properties": {"jwt": {**_STRING, "description": "The bearer token of the new session."}, "accountId": _STRING},
+}
+
 
 def build_document() -> Json:
     """Return the OpenAPI document."""
     schemas = _Schemas()
     served = sorted(filter(_is_served, DEFINITIONS), key=lambda definition: definition.plural.lower())
-    paths: Json = {}
+    login = _operation("createToken", 201, _response("The session.", _TOKEN)) | _body(_LOGIN_INPUT)
+    paths: Json = {"/v1/token": {"post": {**login, "security": []}}}
     for definition in served:
         for suffix, method, operation in _operations(definition, schemas):
             shared = _parameters("id", "X-API-Project-Id") if suffix else _parameters("X-API-Project-Id")
             item = paths.setdefault(f"/v1/{definition.plural.lower()}{suffix}", {"parameters": shared})
             item[method] = {"tags": [definition.plural], **operation}
+            _add_own_parameters(item[method], schemas)
     return {
         "openapi": "3.1.0",
         "info": {"title": "Corral", "version": VERSION, "description": DESCRIPTION},
@@ -127,6 +168,13 @@ def build_document() -> Json:
             "schemas": dict(sorted(schemas.by_name.items())),
         },
     }
+
+
+def _add_own_parameters(operation: Json, schemas: "_Schemas") -> None:
+    own = _OWN_PARAMETERS.get(operation["operationId"], ())
+    operation["parameters"] += own
+    if own is _PLAN:
+        operation["responses"]["200"] = _response(f"The plan, with `{DRY_RUN}`.", schemas.resource(STACK_PLAN))
 
 
 def _is_served(definition: Definition) -> bool:

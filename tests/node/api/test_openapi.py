@@ -8,7 +8,7 @@ from jsonschema import Draft202012Validator
 from jsonschema.exceptions import best_match
 
 from node.api.definitions import BY_PATH
-from node.api.resources.openapi import build_document
+from node.api.resources.openapi import _OWN_PARAMETERS, build_document
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Answer, Client, make_service, make_stack
 from tests.node.api.world import OWN, World
@@ -71,6 +71,8 @@ async def test_every_operation_answers_as_the_document_says(world: World, docume
     components, before = _closed(document), world.replica.state
     misfits, succeeded = [], set()
     for path, item in document["paths"].items():
+        if path == "/v1/token":
+            continue  # It has no definition, and a test of its own.
         definition = BY_PATH[path.split("/")[2]]
         rows = (await world.root.get(f"/v1/{definition.plural}?fields=id")).body.get("data", [])
         for method in sorted(item.keys() - {"parameters"}):
@@ -89,6 +91,22 @@ async def test_every_operation_answers_as_the_document_says(world: World, docume
     assert misfits == []
     assert succeeded >= {"listHosts", "createService", "updateService", "deleteSecret", "stopContainer", "logsService"}
     assert len(succeeded) > 300
+
+
+async def test_dry_run_and_login_answer_as_the_document_says(document: Any) -> None:
+    client = Client(FakeReplica(open_access=True))
+    stack = {"name": "shop", "dockerCompose": "web: {image: nginx}"}
+    plan = await client.post("/v1/environments?dryRun=true", stack)
+    await client.post("/v1/localauthconfig", {"enabled": True, "username": "ann", "password": "long enough"})
+    login = await client.post("/v1/token", {"code": "ann:long enough"})
+    assert (plan.status, login.status) == (200, 201)
+    for path, answer in (("/v1/environments", plan), ("/v1/token", login)):
+        assert _misfit(_closed(document), document["paths"][path]["post"], answer) is None
+
+
+def test_each_operation_with_parameters_of_its_own_exists(document: Any) -> None:
+    operations = (each for item in document["paths"].values() for key, each in item.items() if key != "parameters")
+    assert _OWN_PARAMETERS.keys() <= {each["operationId"] for each in operations}
 
 
 def _body(world: World, path: str, method: str) -> Any:
