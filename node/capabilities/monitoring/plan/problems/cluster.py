@@ -5,6 +5,7 @@ Some generators also yield None, which is no problem but a signal to the caller 
 """
 
 from collections.abc import Iterator, Mapping
+from functools import cache, partial
 
 from msgspec.structs import replace
 
@@ -22,6 +23,7 @@ from node.plan.authority import describe_progress
 from node.plan.host.problems import read_only_nodes
 from node.plan.host.recovery import describe_fencing
 from node.state.tables.backup_repositories import repository_of
+from node.state.traffic.certificates import domain_names
 
 DAY_MS = 86_400_000
 EXPIRES_SOON_MS = 14 * DAY_MS
@@ -133,8 +135,13 @@ def problems_of_certificates(state: State, view: LocalView, now: int) -> Iterato
             what, key = f"the certificate {row.name}", f"certificate-{row.id}"
             found = _warning(key, "certificate", what, advice, row.created, subject, row.environment_id)
             yield from (_expiring(found, ends, EXPIRES_SOON_MS, now), None)
+    # The certificate of a removed domain is kept for a while, with its last problem.
+    used_names = cache(partial(domain_names, state))
     for each in state.domain_certificates.values():
         if each.problem and (not each.directory or now >= each.renew_at):
+            if each.name not in used_names(each.environment_id):
+                yield None
+                continue
             what = f"the certificate of {each.name} is not {'renewed' if each.directory else 'issued'}: {each.problem}"
             advice = f"fix that, then `node domain renew {each.name}`"
             subject = ProblemSubject("domain", None, each.name)

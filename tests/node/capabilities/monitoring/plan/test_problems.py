@@ -10,7 +10,15 @@ from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.cluster import DAY_MS
 from node.capabilities.monitoring.plan.problems.problem import LocalView, key_of_text
 from node.capabilities.monitoring.plan.problems.services import ROWS_PER_STEP, SLOW_MS
-from node.model import DEFAULT_ENVIRONMENT_ID, ClusterUpgrade, DomainCertificate, OrchestratorStatus, State, Wheel
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    ClusterUpgrade,
+    Domain,
+    DomainCertificate,
+    OrchestratorStatus,
+    State,
+    Wheel,
+)
 from node.model.hosts import HostAlarm
 from node.state.jobs import ONE_OFF_LABEL
 from node.state.recovery import recovered_state
@@ -147,7 +155,10 @@ def test_certificates_and_a_failed_upgrade_of_corral() -> None:
     row = DomainCertificate(
         id=1, uuid="", created=7, environment_id=5, name="a.example", chain="", begins=0, ends=2 * now, problem="no DNS"
     )
-    (found,) = problems_in(replace(state, domain_certificates={1: row}), now)
+    unpublished = replace(serving(), domain_certificates={1: row})
+    assert kinds(unpublished, now) == []
+    published = done(unpublished, c.UpdateService(id=1, domains=(Domain(name=row.name),)))
+    (found,) = problems_in(published, now)
     assert (found.what, found.since) == ("the certificate of a.example is not issued: no DNS", 7)
     wheel = Wheel(digest="", size=1, version="9", feature_level=4)
     upgrade = ClusterUpgrade(number=1, wheel=wheel, source=1, from_level=4, since=5, turn=1)
