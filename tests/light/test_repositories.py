@@ -1,9 +1,12 @@
 """The repository of an environment, with real restic on a folder."""
 
 import json
+import os
 from base64 import b64encode
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from scripts.lightlib.cluster import LightCluster, LightNode, run_node
 from tests.light.conftest import says
@@ -101,6 +104,20 @@ def test_a_repository_is_never_in_or_above_the_folders_of_corral(light: LightClu
     folder.symlink_to(folder.rename(first.data / "moved"))
     for words in (("show", "--check"), ("check",)):
         says(run_node("volume", "repository", *words, "--url", first.url), 1, "Corral's own")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give a node a mount of its own")
+def test_a_folder_that_differs_between_hosts_is_refused(light: LightCluster, tmp_path: Path) -> None:
+    first, folder = light.found(), tmp_path / "nfs"
+    folder.mkdir()
+    hide = f'mount -t tmpfs none {folder} && exec "$@"'
+    second = light.join(within=lambda _: ["unshare", "--mount", "sh", "-c", hide, "sh"])
+    succeeds(first, "volume", "repository", "set", str(tmp_path / "shared"))
+    succeeds(second, "volume", "repository", "show", "--check")
+
+    refused = run_node("volume", "repository", "set", str(folder), "--yes", "--url", first.url)
+    says(refused, 1, "not every host can open this folder", second.name)
+    assert "shared" in succeeds(first, "volume", "repository", "show")
 
 
 def test_only_administrators_put_a_repository_at_an_internal_address(light: LightCluster) -> None:

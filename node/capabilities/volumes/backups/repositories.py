@@ -27,7 +27,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 MAX_ASKED = 3
-"""Most other hosts that are tried for one query."""
+"""Most other hosts that are asked in one query."""
 MAX_CONCURRENT_QUERIES = 2
 """Each query runs restic, which takes a core and 100 MB for a moment."""
 TIMEOUT = 2 * CHECK_TIMEOUT
@@ -90,7 +90,8 @@ class Repositories:
         """List the snapshots of `volume`, or of all volumes if it is empty, in the repository at `location`.
 
         With `may_create`, only check the repository, initialize it if it is missing, and return no snapshots. Raises
-        RefusedError if restic fails, and Unavailable if no host that can decrypt `secret` answers.
+        RefusedError if restic fails or other hosts cannot open a checked folder, and Unavailable if no host that can
+        decrypt `secret` answers.
         """
         request, state = RepositoryRequest(location, secret, may_create, volume), self.state()
         key, host = state.environment_keys.get(secret.key_id if secret else 0), host_of_node(state, self.me)
@@ -98,7 +99,21 @@ class Repositories:
         answer = await (self._query_locally(request) if is_here else self._ask_others(request))
         if answer.problem:
             raise RefusedError("Conflict", answer.problem)
+        if may_create and location.startswith("/"):
+            await self._check_shared(RepositoryRequest(location, secret))
         return answer.snapshots
+
+    async def _check_shared(self, request: RepositoryRequest) -> None:
+        """Raise RefusedError if one of a few other hosts cannot open the repository in a folder.
+
+        If a network folder is not mounted, restic creates the repository on the host's own disk. That host's backups
+        would then succeed, and be lost with it.
+        """
+        hosts = [host for host in hosts_that_can_unseal(self.state(), request.secret, self.me) if host.up][:MAX_ASKED]
+        for answer in (await QUERY_REPOSITORY.gather(self.link, hosts, request)).values():
+            if answer.problem:
+                advice = "mount the same network folder on all hosts, or use SFTP or S3"
+                raise RefusedError("Conflict", f"not every host can open this folder: {advice} ({answer.problem})")
 
     async def _handle_request(self, caller: PeerCaller, request: RepositoryRequest) -> RepositoryResponse:
         check_location(request.location)
