@@ -122,7 +122,7 @@ def _trust_on_first_use(base: str) -> str | None:
 def _obtain_token(session: ApiSession, login: str | None, *, password_stdin: bool, browser: bool) -> dict[str, Any]:
     auth_config = dict((session.client.get("/v1/token").get("data") or [{}])[0])
     if not auth_config.get("enabled"):
-        why = "it has no accounts with a password yet"
+        why = "they have not been turned on yet"
         raise CliError(f"{session.target.place} has no logins", why, "run `node access-control enable` on a host")
     if browser or (str(auth_config.get("authProvider")).lower() in BROWSER_PROVIDERS and not (login or password_stdin)):
         return _wait_for_approval(session)

@@ -220,7 +220,10 @@ def change_member(txn: Txn, command: ChangeMember) -> Done:
             )
         )
     if not any(member.role == "owner" for member in wanted):
-        raise RefusedError("Conflict", "the environment needs an owner: make another member one first", "role")
+        advice = "make another member one first"
+        if not rows and txn.feature_level >= 5:
+            advice = "run `node access-control enable`, or add an owner first"
+        raise RefusedError("Conflict", f"the environment needs an owner: {advice}", "role")
     for row in rows:
         if (row.external_id_type, row.external_id) == who and row.realm != _realm_of(txn, row.external_id_type):
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))  # The same id of another server.

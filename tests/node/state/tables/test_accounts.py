@@ -150,6 +150,7 @@ def test_member_is_changed_without_a_word_about_the_others() -> None:
 def test_environment_keeps_an_owner_whoever_changes_its_members() -> None:
     state = with_account(with_account(found()), 8)
     assert refusal(state, change(7, "member")).field == "role"
+    assert "`node access-control enable`" in str(refusal(state, change(7, "member")))
     state = done(done(state, change(7, "owner")), change(8, "owner"))
     state = done(state, change(7, None))
     for last in (change(8, None), change(8, "member")):
