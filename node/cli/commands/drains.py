@@ -150,7 +150,7 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
     found = session.find_all("host", hosts)
     if how["dry_run"] and not with_data:
         print_forecasts(session, fetch_forecasts(session, drain=",".join(each.id for each in found)))
-    moved = _move_data(session, found, **how) if with_data else []
+    planned = _move_data(session, found, **how) if with_data else []
     if how["dry_run"]:
         return
     for each in found:
@@ -164,15 +164,15 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
     for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
         _print_remaining(session, each.names[0], row, with_data=with_data)
         if with_data:
-            _check_empty(each.names[0], row)
-            wait_for_services(session, services_of(moved))
+            _check_empty(each.names[0], row, planned)
+            wait_for_services(session, services_of(planned))
         session.printer.one(row, f"drained {each.names[0]}")
 
 
 def _move_data(
     session: ApiSession, found: Sequence[NamedRow], *, overwrite: bool, dry_run: bool, yes: bool
 ) -> list[Json]:
-    """Move the volumes that containers have on a host, and return the plans of the moves that were made."""
+    """Move the volumes that containers have on a host, and return the plans, also those of impossible moves."""
     if len(found) > 1 or not session.settings.wait:
         raise click.UsageError("--with-data takes one host, and waits")
     planned = [each for each in plan_moves(session, found[0].id, {}) if each["containers"]]
@@ -186,12 +186,18 @@ def _move_data(
         session.act("host", found[0].id, "deactivate")
     for move in possible:
         run_moves(session, [move], overwrite=overwrite)
-    return possible
+    return planned
 
 
-def _check_empty(name: str, row: Json) -> None:
-    """Raise CliError if a drained host still has containers other than those that every host has."""
-    if left := [each for each in drain_of(row)["containers"] if not each.get("isGlobal")]:
+def _check_empty(name: str, row: Json, planned: Sequence[Json]) -> None:
+    """Raise CliError if a drained host still has containers other than those that every host has.
+
+    The drain does not list containers that were stopped before, but the `planned` moves name those with data.
+    """
+    rest = drain_of(row)["containers"]
+    stuck = [{"name": move["containers"][0], "why": move["why"]} for move in planned if move["why"]]
+    by_name = {each["name"]: each for each in (*stuck, *rest)}
+    if left := [each for each in by_name.values() if not each.get("isGlobal")]:
         what = f"{clean(name)} is not empty: {count(len(left), 'container')} could not move"
         raise CliError(what, "; ".join(map(_describe, left[:MAX_NAMED])), "remove the cause, and run this again")
 

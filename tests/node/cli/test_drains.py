@@ -45,6 +45,16 @@ def test_drain_with_data_fails_if_a_container_is_left_that_not_every_host_has(ty
     assert typed("host", "drain", "h3", "--with-data", "--yes").out == "drained h3\n"
 
 
+def test_drain_with_data_fails_if_a_stopped_container_keeps_its_volume_there(typed: Typed) -> None:
+    everywhere = ("--label", "io.rancher.scheduler.global=true", "--volume", "spool:/spool")
+    typed("service", "create", "shop/agent", "nginx", "--create-stack", *everywhere)
+    typed("container", "create", "box", "nginx", "--host", "h2", "--volume", "db:/db")
+    typed("container", "stop", "box")
+    left = typed("host", "drain", "h2", "--with-data", "--yes")
+    assert (left.code, "h2 is not empty: 1 container" in left.err, "box cannot move" in left.err) == (1, True, True)
+    assert typed("host", "drain", "h3", "--with-data", "--yes").out == "drained h3\n"
+
+
 def test_drain_that_another_command_has_ended_is_no_success() -> None:
     with pytest.raises(CliError, match="h2 is not drained"):
         drain_of({"name": "h2", "drain": None})
