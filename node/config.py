@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-VERSION = "0.5.0.dev0"
+VERSION = "0.5.0"
 FEATURE_LEVEL = 5
 """The highest feature level (cluster-wide protocol version) that this release supports.
 
