@@ -127,6 +127,11 @@ def _hosts(state: State) -> list[SingleCommand]:
     return [admit(number) for number in range(10, 30)]
 
 
+def _host_without_key(state: State) -> list[SingleCommand]:
+    """One is enough: no overlay may take it for a peer."""
+    return [msgspec.structs.replace(admit(10), overlay_key=b"")]
+
+
 def _pulls(state: State) -> list[SingleCommand]:
     uuids = (f"pull {number}" for number in range(257))
     return [c.CreatePullTask(uuid=uuid, environment_id=DEFAULT_ENVIRONMENT_ID, image="web:1") for uuid in uuids]
@@ -166,6 +171,7 @@ CROWDS: Sequence[Callable[[State], list[SingleCommand]]] = (
     _changes,
     _settings,
     _hosts,
+    _host_without_key,
     _pulls,
     _registries,
     _links,

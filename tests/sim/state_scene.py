@@ -21,6 +21,7 @@ from node.commands import (
     CreateRegistry,
     CreateService,
     CreateStack,
+    EndSession,
     InitCluster,
     Observation,
     Proposal,
@@ -246,7 +247,7 @@ class StateStory:
             self._hand_in(seat, command)
 
     def _log_in(self, seat: Seat) -> None:
-        """Somebody gets a session from a host, as that knows the account and the time."""
+        """Somebody gets a session from a host, as that knows the account and the time, and may log out at once."""
         account = find_account(seat.state, self._wisher().account()) if seat.state else None
         if account is not None and account.state == "active":
             number, ends = (
@@ -256,6 +257,8 @@ class StateStory:
             assert seat.state is not None
             counter = account.sessions + cluster_session_counter(seat.state)
             self.check.sessions.append(Session(account.id, counter, f"s{number}", ends))
+            if self.rng.random() < 0.5:
+                self._offer("people", EndSession(session_id=f"s{number}", account_id=account.id, ends=ends))
 
     def _plan(self, _: Seat) -> None:
         """The leader plans from what it has applied, and does not wait for what it has planned before."""
