@@ -245,6 +245,14 @@ class ReleasesStory:
                     self._start(host, "later")
             await self._wait(PATIENCE, lambda: self.raised_at is not None)
         self._require(self.raised_at is not None, "the level stayed where it was after the last upgrade")
+        for host in self._hosts:
+            if host.run is None and self.rng.random() < 0.5:
+                await self._return_late(host)
+
+    async def _return_late(self, host: Host) -> None:
+        """Start a host that has missed the rise of the level: while it catches up, it must not refuse what is new."""
+        await trio.sleep(HEARD)
+        await self._create(host, self._start(host, "later"), "red")
 
     async def _write_what_cannot_be_read(self, old: Host) -> None:
         """What no host can read stays out of the log.  At what only `old` cannot read, it stops and says why."""
