@@ -61,8 +61,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     An empty folder does not count. Folders are looked for only if the caller `is_privileged`, and so may mount them:
     the outcome tells which paths a host has.
 
-    Raises ApiError if a host that could have the data does not answer, if its home is ambiguous, or if a volume exists
-    only in another spelling.
+    Raises ApiError if an active host that could have the data is down or does not answer, if the data's home is
+    ambiguous, or if a volume exists only in another spelling.
     """
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
@@ -114,7 +114,7 @@ async def _find_homes(
     if not (names := units.keys() - homes.keys()):
         return {}
     replies = await call.node.volumes.find([host for host in hosts if host.up], names)
-    silent = [host for host in hosts if host.up and host.state == "active" and host.id not in replies]
+    silent = [host for host in hosts if host.state == "active" and host.id not in replies]
     copies: dict[str, list[_Copy]] = {}
     async for host in with_checkpoints(hosts):
         for name, volume in replies.get(host.id, {}).items():
@@ -125,7 +125,7 @@ async def _find_homes(
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
         if unknown := _allowed(units[name], silent, homes):
-            advice = f"try again later, leave it out with `node host deactivate {unknown[0].name}`, or {_PIN}"
+            advice = f"try again when it is back, leave it out with `node host deactivate {unknown[0].name}`, or {_PIN}"
             raise ApiError("Conflict", f"no answer from {_names(unknown)}, which may have {_title(name)}: {advice}")
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)

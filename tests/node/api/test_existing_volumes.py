@@ -84,9 +84,14 @@ async def test_data_per_host_takes_every_copy() -> None:
     assert site.placed_on() == [2, 3]
 
 
-async def test_silent_host_refuses_the_request_until_it_is_left_out() -> None:
+@pytest.mark.parametrize("is_down", [False, True])
+async def test_silent_host_refuses_the_request_until_it_is_left_out(is_down: bool) -> None:
     site = Site(3)
     del site.engines[node_id(2)]
+    if is_down:
+        site.replica.apply(c.MarkHostDown(id=2, why=""))
+    assert (await site.client.post(f"{PROJECT}/containers", LAUNCH | {"dataVolumes": []})).status == 201
+    site.replica.apply(c.SetContainerDesired(id=1, desired="removed", why=""))
     assert "`node host deactivate h2`" in str((await site.create()).body)
     site.replica.apply(c.SetHostState(id=2, state="inactive"))
     await site.create()
