@@ -1,8 +1,8 @@
 """Finds named volumes and folders that exist on a host before the cluster knows them, and records their home.
 
 The API does this before it submits any command with a launch config. Otherwise the scheduler could choose another host,
-where Docker would create an empty volume or folder of the same name. Only data without a home is looked for, so a stale
-copy never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
+where Docker would create an empty volume or folder of the same name. Only data without a home gets one, so a stale copy
+never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
 """
 
 from collections.abc import Iterator, Mapping, Sequence, Set
@@ -11,7 +11,7 @@ from typing import NamedTuple
 from node import commands as c
 from node.api.calls.call import Call
 from node.http.server.errors import ApiError
-from node.model import Host, LaunchConfig, ServiceConfig, Stack, State
+from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
 from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volume_claims import blocking_claim
@@ -24,7 +24,7 @@ from node.state.resources.volumes import (
     parent_folders,
     shared_folders,
 )
-from node.state.rules.affinity import allows_host, is_global
+from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
@@ -44,8 +44,7 @@ class _Unit(NamedTuple):
 
     @property
     def follows_data(self) -> bool:
-        """Whether the unit's data decides its host. A global service, or a unit that requests a host, has no choice."""
-        return not is_global(self.launches[0].labels) and all(each.requested_host_id is None for each in self.launches)
+        return _follows_data(self.launches)
 
 
 class _Copy(NamedTuple):
@@ -80,6 +79,11 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
             await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(host_ids))))
 
 
+def _follows_data(launches: Sequence[LaunchConfig]) -> bool:
+    """Whether a unit's data decides its host. A global service, or a unit that requests a host, has no choice."""
+    return not is_global(launches[0].labels) and all(each.requested_host_id is None for each in launches)
+
+
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
     return _Unit(stack.environment_id, f"{stack.name}/{name}", launches_of(config.launch, config.sidekicks))
 
@@ -110,17 +114,21 @@ async def _find_homes(
 ) -> dict[str, set[int]]:
     """Return the host ids to record for each volume or folder that exists without a home. `units` has their users."""
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
-    homes = await _known_homes(call, environment_id, hosts)
-    if not (names := units.keys() - homes.keys()):
+    homes, confirmed = await _known_homes(call, environment_id, hosts)
+    names = units.keys() - homes.keys()
+    unconfirmed = {name for name in units.keys() - names - confirmed if units[name].follows_data}
+    if not (names or unconfirmed):
         return {}
-    replies = await call.node.volumes.find([host for host in hosts if host.up], names)
+    replies = await call.node.volumes.find([host for host in hosts if host.up], names | unconfirmed)
     silent = [host for host in hosts if host.state == "active" and host.id not in replies]
     copies: dict[str, list[_Copy]] = {}
     async for host in with_checkpoints(hosts):
         for name, volume in replies.get(host.id, {}).items():
-            if name not in homes and volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
+            if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
-    _check_spellings(names, copies, may_name_them=is_privileged)
+    _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
+    async for name in with_checkpoints(sorted(unconfirmed & copies.keys())):
+        _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies[name])
     # What only one host has comes first, since it can decide between the copies of the unit's other data.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
@@ -132,17 +140,47 @@ async def _find_homes(
     return {name: homes[name] for name in ordered if name in homes}
 
 
-async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -> dict[str, set[int]]:
-    """Map each volume and folder that the environment's containers have, or have left on its `hosts`, to host ids."""
+async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -> tuple[dict[str, set[int]], set[str]]:
+    """Return the host ids of each volume and folder that the environment's containers have, or have left on `hosts`.
+
+    The second value has the names whose home is confirmed, because an existing unit was placed by that data. Any other
+    home may be an empty volume that a global service has created, or the record of data that is gone.
+    """
     homes: dict[str, set[int]] = {}
+    confirmed, everywhere = set[str](), set[str]()
+
+    def note(name: str, host_id: int, owner: Service | Container | None) -> None:
+        homes.setdefault(name, set()).add(host_id)
+        if owner is not None and is_global(owner.launch.labels):
+            everywhere.add(name)
+        elif owner is not None and owner.removed is None and _follows_data([owner.launch]):
+            confirmed.add(name)
+
     async for host in with_checkpoints(hosts):
-        for name, _ in host.volumes:
-            homes.setdefault(name, set()).add(host.id)
+        for name, service_id in host.volumes:
+            note(name, host.id, call.state.services.get(service_id))
     async for row in with_checkpoints(call.index.owned("containers", environment_id)):
         if row.removed is None and row.host_id is not None:
             for name in local_data(row.launch):
-                homes.setdefault(name, set()).add(row.host_id)
-    return homes
+                note(name, row.host_id, call.state.services.get(row.service_id or 0, row))
+    # The data of a global service keeps no other container on its hosts.
+    return homes | dict.fromkeys(everywhere - confirmed, {host.id for host in hosts}), confirmed
+
+
+def _check_no_better_copy(name: str, unit: _Unit, candidates: Sequence[Host], copies: Sequence[_Copy]) -> None:
+    """Raise ApiError if a unit may start on one of the `candidates` without data that was created outside the cluster.
+
+    A unit that is pinned to a host, or has separate data on each, has made its choice.
+    """
+    outside = [each.host for each in copies if not each.volume.is_own]
+    others = [host for host in candidates if all(host is not each for each in outside)]
+    has_chosen = any(pinned_host(each.labels) for each in unit.launches) or has_data_per_host(unit.launches, unit.path)
+    if outside and others and not has_chosen:
+        raise ApiError(
+            "Conflict",
+            f"{_title(name)} has data on {_names(outside)}, but the cluster would also use a copy on {_names(others)},"
+            f" which may be empty: {_PIN}, or remove that copy with `node volume rm`",
+        )
 
 
 def _check_spellings(names: Set[str], copies: Mapping[str, Sequence[_Copy]], *, may_name_them: bool) -> None:

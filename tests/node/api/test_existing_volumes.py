@@ -21,6 +21,7 @@ from tests.node.api.client import Answer, Client
 from tests.node.plan.leader.placement.test_volume_homes import after, having, hosts
 
 PROJECT = "/v1/projects/1a5"
+GLOBAL = {"io.rancher.scheduler.global": "true"}
 LAUNCH = {"imageUuid": "docker:postgres", "dataVolumes": ["db:/data"]}
 FILE = "services: {db: {image: postgres, volumes: ['db:/data']}}\nvolumes: {db: {name: db}}"
 
@@ -106,6 +107,35 @@ async def test_copy_of_a_volume_with_a_home_never_becomes_a_second_home(scale: i
     assert ((await site.create()).status, set(site.placed_on())) == (201, {1})
 
 
+@pytest.mark.parametrize("name", ["db", "/srv/db"])
+@pytest.mark.parametrize("placement", [{"labels": GLOBAL}, {"requested_host_id": 1}])
+async def test_empty_copy_of_a_unit_that_had_no_choice_hides_no_data(name: str, placement: dict[str, Any]) -> None:
+    site = Site(3, state=after(with_service(with_stack(grown(3)), scale=1, launch=having(name, **placement))))
+    site.engines[node_id(1)].named_volumes["db"] = EngineVolume("db", is_own=True)
+    site.engines[node_id(3)].folders["/srv/db"] = True
+    mounts = [f"{name}:/data"]
+    assert "has data on h3, but the cluster would also use a copy on h1" in str(
+        (await site.create(dataVolumes=mounts)).body
+    )
+    assert (await site.create(dataVolumes=mounts, labels=pinned_to("h3", {}))).status == 201
+
+
+@pytest.mark.parametrize("home", [1, 2, 3])
+def test_global_service_that_starts_first_does_not_draw_a_service_away_from_its_data(home: int) -> None:
+    state = done(with_stack(grown(3)), c.RecordVolumeHomes(name="db", host_ids=(home,)))
+    state = after(with_service(state, "agent", launch=having("db", labels=GLOBAL)))
+    state = after(with_service(state, scale=1, launch=having("db")))
+    assert hosts(state) == sorted([1, 2, 3, home])
+    state = done(state, c.ForgetVolume(host_id=home, name="db"))
+    assert hosts(after(with_service(state, "backup", scale=1, launch=having("db")))) == sorted([1, 2, 3, home, home])
+
+
+@pytest.mark.parametrize(("holder", "status"), [(2, 201), (3, 409)])
+async def test_home_that_nothing_uses_is_checked_again(holder: int, status: int) -> None:
+    site = Site(holder, state=done(with_stack(grown(3)), c.RecordVolumeHomes(name="db", host_ids=(2,))))
+    assert (await site.create()).status == status
+
+
 async def test_outdated_copy_is_no_home() -> None:
     state = with_stack(grown(3))
     state = replace(state, hosts=state.hosts | {2: replace(state.hosts[2], outdated_volumes=("db",))})
@@ -167,7 +197,7 @@ async def test_stale_folder_does_not_become_a_home_apart_from_the_data_in_use(
         (IN_FOLDER, "/srv", 201),
         ({"dataVolumes": [f"{FOLDER}:/data:ro"]}, "", 201),
         (IN_FOLDER | {"labels": pinned_to("h3", {})}, "", 201),
-        (IN_FOLDER | {"labels": {"io.rancher.scheduler.global": "true"}}, "", 201),
+        (IN_FOLDER | {"labels": GLOBAL}, "", 201),
     ],
 )
 async def test_folder_on_several_hosts_is_refused_unless_the_choice_is_clear(
@@ -192,7 +222,7 @@ async def test_caller_without_privileges_learns_no_folders_and_no_names_of_volum
     assert (refused.status, "D_B" in str(refused.body)) == (409, False)
 
 
-@pytest.mark.parametrize("labels", [{}, {"io.rancher.scheduler.global": "true"}])
+@pytest.mark.parametrize("labels", [{}, GLOBAL])
 @pytest.mark.parametrize("existing", ["my_shop_data", "myshop_data", "MyShop_data"])
 async def test_volume_in_another_spelling_is_refused_until_the_user_chooses(
     existing: str, labels: dict[str, str]

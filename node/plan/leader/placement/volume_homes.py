@@ -234,12 +234,23 @@ class VolumeHomes:
         return frozenset[int]().union(*in_use, *(self._left_behind.get(key, ()) for key in keys))
 
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
-        """Return the homes without a container of the service; only those that it has left itself, if there are any."""
+        """Return the best homes without a container of the service.
+
+        The best are those that the service has left itself. The worst are those that only a global service has, since
+        that creates an empty volume on every host.
+        """
         vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
-        return (
-            frozenset(each for each in vacant if self._left_behind.get(name, {}).get(each) == (service_id or 0))
-            or vacant
-        )
+        left_by = self._left_behind.get(name, {})
+        if own := frozenset(each for each in vacant if left_by.get(each) == (service_id or 0)):
+            return own
+        users = self._users.get(name, ())[:MAX_LINKED]
+        in_use = (self._allocations.volumes_of_service.get((each.id, name), ()) for each in users)
+        left = (host_id for host_id, owner in left_by.items() if not self._is_global(owner))
+        return vacant.intersection(chain(left, *in_use)) or vacant
+
+    def _is_global(self, service_id: int) -> bool:
+        service = self._state.services.get(service_id)
+        return service is not None and is_global(service.launch.labels)
 
     def _linked(self, names: Iterable[str]) -> Iterable[Service]:
         """Return the services with these volumes, then those with their other volumes, and so on."""
@@ -273,8 +284,7 @@ class VolumeHomes:
         found: dict[str, dict[int, int]] = {}
         for host in self._hosts:
             for name, service_id in host.volumes:
-                service = self._state.services.get(service_id)
-                if not is_folder(name) or service is None or not is_global(service.launch.labels):
+                if not (is_folder(name) and self._is_global(service_id)):
                     for key in folder_keys(name, writes=True) if is_folder(name) else (name,):
                         found.setdefault(key, {})[host.id] = service_id
         members = {host.id for host in self._hosts}
