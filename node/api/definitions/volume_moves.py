@@ -1,5 +1,7 @@
 """Moving volumes between hosts: the source host's actions to plan, start and cancel a move, and its progress."""
 
+from collections.abc import Iterator
+
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
@@ -10,6 +12,8 @@ from node.model import Host, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
 from node.runtime.checkpoints import finish
 from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup
+from node.state.resources.volumes import data_on_host
+from node.state.rules.affinity import is_global
 
 MAX_TRIED = 8
 """Most target hosts that a plan tries for each group of volumes that must move together."""
@@ -64,12 +68,31 @@ async def _plan(call: Call, row: Host, data: Input) -> list[Values]:
         if not wanted or wanted.intersection(group.volumes):
             target, why = await _plan_one(call.state, row, group, named or _targets(call, row, taken))
             taken += [target.id] * len(group.rows) if target else []
-            found.append(
-                {"volumes": list(group.volumes), "containers": [each.title for each in group.rows], "why": why}
-                | {"serviceIds": [format_id("service", each) for each in group.service_ids]}
-                | {"toHostId": None if target is None else format_id("host", target.id)}
-            )
+            found.append(_plan_values(call.state, group, target, why))
+    for group in () if wanted else _folder_groups(call.state, row):
+        why = "it is a folder, which other programs may use too; put that data into a volume"
+        found.append(_plan_values(call.state, group, None, why))
     return found
+
+
+def _folder_groups(state: State, host: Host) -> Iterator[MigrationGroup]:
+    """Yield each folder of a host that a service or container needs. Folders are never moved."""
+    for each in data_on_host(state, host.id):
+        if each.kind == "folder" and (each.service_ids or each.container_ids):
+            rows = tuple(state.containers[number] for number in each.container_ids)
+            yield MigrationGroup((each.name,), each.service_ids, rows)
+
+
+def _plan_values(state: State, group: MigrationGroup, target: Host | None, why: str | None) -> Values:
+    users = (*(state.services[each] for each in group.service_ids), *(row for row in group.rows if not row.service_id))
+    return {
+        "volumes": list(group.volumes),
+        "containers": [each.title for each in group.rows],
+        "serviceIds": [format_id("service", each) for each in group.service_ids],
+        "isGlobal": bool(users) and all(is_global(each.launch.labels) for each in users),
+        "toHostId": None if target is None else format_id("host", target.id),
+        "why": why,
+    }
 
 
 def _move(call: Call, row: Host, data: Input) -> Deferred:
@@ -111,8 +134,8 @@ MOVE_ACTIONS = (
 )
 """The actions of the source host that plan, start and cancel a move of its volumes to another host."""
 _MOVES = (
-    "groups of volumes that move together: `volumes`, the `containers` that stop, their `serviceIds`, and `toHostId` "
-    "or `why` they cannot move"
+    "groups of volumes that move together: `volumes`, the `containers` that stop, their `serviceIds`, `isGlobal` if "
+    "only global services use them, and `toHostId` or `why` they cannot move; a plan for all also lists folders"
 )
 VOLUME_MOVES = (
     Definition(

@@ -143,7 +143,7 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
 
     Each service starts a new container on another host before the old one stops.  What cannot move keeps running, and
     is named with the reason: containers with data on the host, those of global services, and stand-alone ones.
-    With --with-data the command fails if any are left but those of global services.
+    With --with-data the command fails if a container or data in use is left, except those of global services.
     """
     if how["overwrite"] and not with_data:
         raise click.UsageError("--overwrite needs --with-data")
@@ -172,10 +172,10 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
 def _move_data(
     session: ApiSession, found: Sequence[NamedRow], *, overwrite: bool, dry_run: bool, yes: bool
 ) -> list[Json]:
-    """Move the volumes that containers have on a host, and return the plans, also those of impossible moves."""
+    """Move the volumes that services and containers have on a host, and return the plans, also those of impossible moves."""
     if len(found) > 1 or not session.settings.wait:
         raise click.UsageError("--with-data takes one host, and waits")
-    planned = [each for each in plan_moves(session, found[0].id, {}) if each["containers"]]
+    planned = [each for each in plan_moves(session, found[0].id, {}) if each["containers"] or each["serviceIds"]]
     show_plan(session, planned)
     if dry_run:
         session.printer.rows(PLAN_COLUMNS, planned)
@@ -190,16 +190,19 @@ def _move_data(
 
 
 def _check_empty(name: str, row: Json, planned: Sequence[Json]) -> None:
-    """Raise CliError if a drained host still has containers other than those that every host has.
+    """Raise CliError if a drained host still has containers or data, other than those of global services.
 
-    The drain does not list containers that were stopped before, but the `planned` moves name those with data.
+    The drain lists the containers that were running. The `planned` moves that were impossible name the data.
     """
-    rest = drain_of(row)["containers"]
-    stuck = [{"name": move["containers"][0], "why": move["why"]} for move in planned if move["why"]]
-    by_name = {each["name"]: each for each in (*stuck, *rest)}
-    if left := [each for each in by_name.values() if not each.get("isGlobal")]:
-        what = f"{clean(name)} is not empty: {count(len(left), 'container')} could not move"
-        raise CliError(what, "; ".join(map(_describe, left[:MAX_NAMED])), "remove the cause, and run this again")
+    containers = drain_of(row)["containers"]
+    data = [move | {"name": move["volumes"][0]} for move in planned if move["why"]]
+    for rest in (containers, data):
+        if left := [each for each in rest if not each.get("isGlobal")]:
+            what = count(len(left), "container") if rest is containers else "some of its data"
+            why = "; ".join(map(_describe, left[:MAX_NAMED]))
+            raise CliError(
+                f"{clean(name)} is not empty: {what} could not move", why, "remove the cause, and run this again"
+            )
 
 
 def _print_remaining(session: ApiSession, name: str, row: Json, *, with_data: bool) -> None:

@@ -10,6 +10,7 @@ from node.cli.commands.drains import drain_of, wait_for_drains
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import NamedRow
 from node.cli.session import ApiSession
+from node.state.rules.affinity import pinned_to
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -45,13 +46,26 @@ def test_drain_with_data_fails_if_a_container_is_left_that_not_every_host_has(ty
     assert typed("host", "drain", "h3", "--with-data", "--yes").out == "drained h3\n"
 
 
-def test_drain_with_data_fails_if_a_stopped_container_keeps_its_volume_there(typed: Typed) -> None:
-    everywhere = ("--label", "io.rancher.scheduler.global=true", "--volume", "spool:/spool")
+@pytest.mark.parametrize("source", ["db", "/srv/db"])
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["container create box nginx --host h2 -v {}:/db", "container stop box"],
+        ["service create shop/db nginx {pin} -v {}:/db", "service stop shop/db"],
+        ["service create shop/db nginx {pin} -v {}:/db", "service scale shop/db=0"],
+    ],
+    ids=["stopped container", "stopped service", "scale 0"],
+)
+def test_drain_with_data_fails_if_data_stays_that_nothing_runs_on(
+    typed: Typed, commands: list[str], source: str
+) -> None:
+    everywhere = ("--label", "io.rancher.scheduler.global=true", "-v", "spool:/spool", "-v", "/srv/spool:/more")
     typed("service", "create", "shop/agent", "nginx", "--create-stack", *everywhere)
-    typed("container", "create", "box", "nginx", "--host", "h2", "--volume", "db:/db")
-    typed("container", "stop", "box")
+    pin = "--label " + "=".join(*pinned_to("h2", {}).items())
+    for each in commands:
+        assert typed(*each.format(source, pin=pin).split()).code == 0
     left = typed("host", "drain", "h2", "--with-data", "--yes")
-    assert (left.code, "h2 is not empty: 1 container" in left.err, "box cannot move" in left.err) == (1, True, True)
+    assert (left.code, "h2 is not empty: some of its data" in left.err, f"{source}: " in left.err) == (1, True, True)
     assert typed("host", "drain", "h3", "--with-data", "--yes").out == "drained h3\n"
 
 
