@@ -214,6 +214,25 @@ class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
     """For an anonymous volume, its last container and mount path, such as `shop_db_1:/data`."""
 
 
+class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True):
+    """A container that Docker Compose has created."""
+
+    name: str
+    project: str
+    service: str
+    is_running: bool
+    data: dict[str, str]
+    """The volumes and folders that the container may write to, each with its path in the container."""
+
+
+class ForeignWriter(msgspec.Struct, frozen=True):
+    """A running container that the cluster has not created, and that writes to data of the cluster."""
+
+    container: str
+    data: str
+    """The volume or folder, by the cluster's name for it."""
+
+
 class CopyPass(msgspec.Struct, frozen=True):
     """The sending or receiving side of one copy pass of a volume migration."""
 
@@ -456,6 +475,15 @@ class Engine(Protocol):
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Return those of the absolute `paths` that exist on the engine's host, and whether each has any content."""
 
+    async def list_compose_containers(self) -> Sequence[ComposeContainer]:
+        """Return the containers of Docker Compose's projects, running or not."""
+
+    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+        """Return a running foreign container that writes to one of the volumes or folders `names`, or None.
+
+        A container of the kind of `database` counts also if it reaches that data by another path.
+        """
+
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the bytes in each local volume, by name; this reads all their folders, and may take minutes."""
 
@@ -605,10 +633,6 @@ class MountingContainer(msgspec.Struct, frozen=True):
     writes: bool
     """Whether the mount is writable."""
     is_paused: bool
-    is_foreign: bool = False
-    """Whether something other than this cluster has created the container."""
-    sources: tuple[str, ...] = ()
-    """The volumes and folders of the matching mounts. A folder may lie above or below the given one."""
 
 
 class VolumeFiles(Protocol):

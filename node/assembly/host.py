@@ -1,7 +1,5 @@
 """Builds the daemon's parts (long-running components) for this host's containers, network, DNS and images."""
 
-from functools import partial
-
 from dns.control import ServerOptions
 from dns.messages import VERSION as DNS_PROTOCOL
 from node.api.sockets.feed import Feed
@@ -103,7 +101,6 @@ class HostParts:
 
     def _make_agent(self) -> Agent:
         base, adapters = self._base, self._base.adapters
-        files = adapters.volume_files
         return Agent(
             base.me,
             base.consensus,
@@ -117,7 +114,6 @@ class HostParts:
             balancers=self.balancers,
             counters=self.counters,
             quiescer=self.quiescer,
-            containers_with=None if files is None else partial(adapters.offload, files.containers_with),
             signing_key=base.keys.lasting,
             fetch=lambda image: self.images.fetch(image),
             guard=self.guard,

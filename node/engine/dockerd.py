@@ -28,6 +28,7 @@ from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.creating import create_container
 from node.engine.data_folders import find_folders, measure_fullest
 from node.engine.errors import engine_error
+from node.engine.foreign_containers import find_foreign_writer, list_compose_containers
 from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
 from node.engine.images import fetch_registry_digest, pull_image, verify_origin
@@ -46,6 +47,7 @@ from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
 from node.ports import (
+    ComposeContainer,
     Connection,
     ContainerNetwork,
     ContainerSpec,
@@ -57,6 +59,7 @@ from node.ports import (
     EngineVolume,
     ExecSession,
     ExecSpec,
+    ForeignWriter,
     Login,
     LogLine,
     NetworkSpec,
@@ -391,6 +394,16 @@ class DockerEngine:
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Look for paths in the host's file system."""
         return await self._call(lambda client: find_bind_sources(paths, self._host_root), limiter=self._folder_searches)
+
+    async def list_compose_containers(self) -> Sequence[ComposeContainer]:
+        """List the containers with Docker Compose's labels."""
+        return await self._call(list_compose_containers)
+
+    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+        """Compare `names` with the mounts of the running containers."""
+        return await self._call(
+            lambda client: find_foreign_writer(client, self._cluster_id, names, database, self._host_root)
+        )
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the sizes that `docker system df` shows."""

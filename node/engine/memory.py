@@ -30,6 +30,7 @@ from node.plan.host.spec import UUID_LABEL
 from node.ports import (
     BOTH,
     USES_LABEL,
+    ComposeContainer,
     ContainerNetwork,
     ContainerSpec,
     DiskSpace,
@@ -38,6 +39,7 @@ from node.ports import (
     EngineVersion,
     EngineVolume,
     ExecSpec,
+    ForeignWriter,
     Login,
     LogLine,
     NetworkSpec,
@@ -108,6 +110,8 @@ class MemoryEngine:
     """The paths of the files written to each anonymous volume or volume moved from another host, by volume name."""
     folders: dict[str, bool] = field(default_factory=dict)
     """The paths that exist on the host, and whether each has any content."""
+    compose_containers: list[ComposeContainer] = field(default_factory=list)
+    """The foreign containers."""
     volume_makers: dict[str, str] = field(default_factory=dict)
     """The uuid of the move between hosts that created a volume, by volume name."""
     local_images: MemoryImages = field(init=False)
@@ -310,6 +314,14 @@ class MemoryEngine:
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         await self._reach()
         return {path: self.folders[path] for path in paths if path in self.folders}
+
+    async def list_compose_containers(self) -> Sequence[ComposeContainer]:
+        await self._reach()
+        return tuple(self.compose_containers)
+
+    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+        running = (each for each in self.compose_containers if each.is_running)
+        return next((ForeignWriter(each.name, name) for each in running for name in names if name in each.data), None)
 
     async def measure_volumes(self) -> Mapping[str, int]:
         await self._reach()

@@ -50,20 +50,18 @@ class DockerVolumeFiles:
             rows = client.containers()
         found = []
         for row in rows:
-            mounts = [
-                (source, each["RW"])
+            mounts_are_writable = [
+                each["RW"]
                 for each in row.get("Mounts") or ()
                 for source, _ in read_mounts([f"{each.get('Name') or each.get('Source')}:/a"])
                 if any(overlap(source, name) for name in names)
             ]
-            if mounts:
+            if mounts_are_writable:
                 container = MountingContainer(
                     external_id=row["Id"],
                     name="".join(row["Names"][:1]).lstrip("/"),
-                    writes=any(writes for _, writes in mounts),
+                    writes=any(mounts_are_writable),
                     is_paused=row["State"] == "paused",
-                    is_foreign=(row.get("Labels") or {}).get(OWNER_LABEL) != self.cluster_id,
-                    sources=tuple(source for source, _ in mounts),
                 )
                 found.append(container)
         return found

@@ -9,7 +9,7 @@ A hold is a record in the state that keeps containers stopped while their volume
 
 import dataclasses
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from math import inf
 
@@ -68,7 +68,7 @@ from node.plan.host.agent_steps import (
     pruned,
     stop_timeout_of,
 )
-from node.ports import Engine, EngineContainer, EngineError, MountingContainer, Unavailable
+from node.ports import Engine, EngineContainer, EngineError, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
@@ -117,7 +117,6 @@ class Agent:
 
     `fetch` gets an image from another host. `balancers` prepares the files of load balancer containers.
     `counters` tells when the load balancers of all hosts have finished their requests to a container that is to stop.
-    `containers_with` returns the running containers that mount any of the given volumes, including foreign ones.
 
     `seal_private` opens registry passwords and secrets, and `signing_key` makes the API keys of containers.
     `host_search` returns this host's search domains. `is_refused` tells whether another host says that this one is
@@ -143,7 +142,6 @@ class Agent:
         guard: AddressGuard | None = None,
         quiescer: Quiescer | None = None,
         fetch: Fetch | None = None,
-        containers_with: Callable[[Collection[str]], Awaitable[list[MountingContainer]]] | None = None,
     ) -> None:
         self._me, self._consensus = me, consensus
         self._engine = engine
@@ -157,7 +155,6 @@ class Agent:
         self._guard = guard
         self._quiescer = quiescer
         self._fetch = fetch
-        self._containers_with = containers_with
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(MAX_PARALLEL_STEPS)
         self._reporting = trio.Lock()
@@ -413,8 +410,8 @@ class Agent:
                         self._pulls[action.key] = scope
                     if isinstance(action, Create) and action.spec.is_confined:
                         await self._check_foreign_volumes(action.spec.launch.named_volumes)
-                    if isinstance(action, Launch):
-                        await self._check_no_foreign_writer(action.exclusive_volumes)
+                    if isinstance(action, Launch) and action.exclusive_volumes:
+                        await self._check_no_foreign_writer(action)
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
                         await self._balancers.prepare(action.key)
                     result = await execute_action(
@@ -440,22 +437,15 @@ class Agent:
             raise EngineError("failed", "this host was removed")
         await check_foreign_volumes(self._engine, state, host.environment_id, volumes)
 
-    async def _check_no_foreign_writer(self, volumes: Iterable[str]) -> None:
-        """Raise EngineError if a running container that the cluster does not manage writes to one of `volumes`.
-
-        A container that mounts only a folder above or below one of them, as a backup tool does, does not count.
-        """
-        if self._containers_with is None:
-            return
-        for name in volumes:
-            for other in await self._containers_with([name]):
-                if other.is_foreign and other.writes and name in other.sources:
-                    raise EngineError(
-                        "failed",
-                        f"the container {other.name} outside Corral writes to {name}, and this one starts when that"
-                        " stops: `node compose up -d --adopt` takes a Docker Compose project over; the label"
-                        f" {VOLUMES_LABEL}={SHARED} permits both, which corrupts a database",
-                    )
+    async def _check_no_foreign_writer(self, action: Launch) -> None:
+        """Raise EngineError if a running container that the cluster does not manage writes to the step's data."""
+        if other := await self._engine.find_foreign_writer(action.exclusive_volumes, action.database):
+            raise EngineError(
+                "failed",
+                f"the container {other.container} outside Corral writes to {other.data}, and this one starts when that"
+                " stops: `node compose up -d --adopt` takes a Docker Compose project over; the label"
+                f" {VOLUMES_LABEL}={SHARED} permits both, which corrupts a database",
+            )
 
     def _with_key(self, action: AnyAction) -> AnyAction:
         """Add the secret API key to the environment of a Create action, if the container's labels request one."""

@@ -20,12 +20,14 @@ from node.model import ImageBuild
 from node.peers.link import Link
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler
 from node.ports import (
+    ComposeContainer,
     ContainerSpec,
     DiskSpace,
     EngineContainer,
     EngineError,
     EngineVersion,
     EngineVolume,
+    ForeignWriter,
     ImageStore,
     Login,
     NetworkSpec,
@@ -177,6 +179,12 @@ class SimEngine:
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         return await self.memory.find_folders(paths)
+
+    async def list_compose_containers(self) -> Sequence[ComposeContainer]:
+        return await self.memory.list_compose_containers()
+
+    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+        return await self.memory.find_foreign_writer(names, database)
 
     async def measure_volumes(self) -> Mapping[str, int]:
         return await self.memory.measure_volumes()

@@ -25,20 +25,13 @@ from node.state.resources.volumes import (
     shared_folders,
     sources_of,
 )
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume, database_kind
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
 MAX_COMMAND_CHARS = 2048
 """How much of a command is searched for a database server."""
 _SAME_PROGRAM = "runs the same program on"
-_DATABASES = {
-    "postgres": re.compile(r"postgres(ql)?|postgis|pgvector|timescaledb(-ha)?"),
-    "mysql": re.compile(r"mysqld?|mariadbd?"),
-    "redis": re.compile(r"(redis|valkey|keydb)(-stack)?(-server)?"),
-    "mongo": re.compile(r"mongo(d|db)?"),
-}
-"""The names of the images and programs of common databases, whose role no tag, variable or option changes."""
 _SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
 _NO_SERVER = re.compile(
     r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
@@ -161,8 +154,8 @@ class Twins:
         command = there.command if there and there.command else " ".join(given)
         if not (program := next((each for each in _programs(command) if each in _SERVERS), "")):
             may_serve = not given or given[0].startswith("-") or _runs_unknown_program(row.launch)
-            program = split_image(row.launch.image)[0].rpartition("/")[2] if may_serve else ""
-        return next((kind for kind, names in _DATABASES.items() if names.fullmatch(program)), None)
+            program = row.launch.image if may_serve else ""
+        return database_kind(program)
 
     def _may_start_unseen(self, other: Container) -> bool:
         """Whether a container on another host may have started without the state knowing it yet."""

@@ -1,6 +1,6 @@
 """The agent with a real plan and an engine in memory: it creates, repairs and removes containers, and reports once."""
 
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from math import inf
@@ -36,7 +36,7 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Confinement, Container, Domain, L
 from node.peers.rpc import PeerCaller
 from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.spec import UUID_LABEL
-from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVolume, Login, MountingContainer
+from node.ports import ComposeContainer, ContainerSpec, EngineContainer, EngineError, EngineVolume, Login
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.consensus import ME, leading_alone, now_ms
@@ -66,11 +66,6 @@ class SharedEngine(MemoryEngine):
     """That of its images."""
     hanging: frozenset[str] = frozenset()
     """Calls that do not return as long as they are named here."""
-    mounting: tuple[MountingContainer, ...] = ()
-    """The other containers that mount the volume `db`, or the folder `/srv/db` or one above it."""
-
-    async def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
-        return list(self.mounting) if {"db", "/srv/db"} & set(names) else []
 
     async def create(self, spec: ContainerSpec) -> str:
         await trio.sleep(self.creation_takes)
@@ -146,9 +141,7 @@ async def one_host(*, is_ready: bool = True, counters: BalancerCounters | None =
         if is_ready:
             ready.set()
         engine = SharedEngine(now_ms)
-        agent = Agent(
-            ME, consensus, engine, ready=ready, now_ms=now_ms, containers_with=engine.containers_with, counters=counters
-        )
+        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, counters=counters)
         consensus.listen(lambda state, changes: loop.wakeup.set())
         consensus.listen(lambda state, changes: agent.wakeup.set())
         await nursery.start(loop.run)
@@ -527,7 +520,9 @@ async def test_image_of_another_platform_is_pulled_again_however_long_it_takes(a
 
 
 DATABASE = launch(data_volumes=("db:/data",))
-FOREIGN_WRITER = MountingContainer("1", "shop-db-1", True, False, is_foreign=True, sources=("db", "/srv/db"))
+FOREIGN_WRITER = ComposeContainer(
+    name="shop-db-1", project="shop", service="db", is_running=True, data={"db": "/a", "/srv/db": "/b"}
+)
 IN_FOLDER = launch(data_volumes=("/srv/db:/data",))
 
 
@@ -535,23 +530,21 @@ IN_FOLDER = launch(data_volumes=("/srv/db:/data",))
     ("config", "other", "waits"),
     [
         (DATABASE, FOREIGN_WRITER, True),
-        (DATABASE, replace(FOREIGN_WRITER, writes=False), False),
-        (DATABASE, replace(FOREIGN_WRITER, is_foreign=False), False),
+        (DATABASE, replace(FOREIGN_WRITER, is_running=False), False),
         (IN_FOLDER, FOREIGN_WRITER, True),
-        (IN_FOLDER, replace(FOREIGN_WRITER, sources=("/srv",)), False),
         (launch(data_volumes=("db:/data:ro",)), FOREIGN_WRITER, False),
         (launch(data_volumes=("db:/data",), labels={"corral.volumes": "shared"}), FOREIGN_WRITER, False),
     ],
 )
 async def test_writer_waits_while_a_foreign_container_writes_to_its_volume(
-    autojump_clock: MockClock, config: LaunchConfig, other: MountingContainer, waits: bool
+    autojump_clock: MockClock, config: LaunchConfig, other: ComposeContainer, waits: bool
 ) -> None:
     async with one_host() as host:
-        host.engine.mounting = (other,)
+        host.engine.compose_containers = [other]
         await host.create_service(launch=config)
         await trio.sleep(10)
         assert (not host.held(), "shop-db-1 outside Corral" in str(host.rows()[0].seen.message)) == (waits, waits)
-        host.engine.mounting = ()
+        host.engine.compose_containers = []
         await until(lambda: host.are_running(1))
 
 
@@ -559,7 +552,7 @@ async def test_foreign_writer_costs_no_running_container(autojump_clock: MockClo
     async with one_host() as host:
         service_id = await host.create_service(launch=DATABASE)
         await until(lambda: host.are_running(1))
-        host.engine.mounting = (FOREIGN_WRITER,)
+        host.engine.compose_containers = [FOREIGN_WRITER]
         await host.consensus.submit(RestartContainer(id=1))
         await trio.sleep(10)
         newer = launch(image_uuid="docker:db:2", data_volumes=DATABASE.data_volumes)
