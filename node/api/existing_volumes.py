@@ -164,7 +164,8 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
             for name in local_data(row.launch):
                 note(name, row.host_id, call.state.services.get(row.service_id or 0, row))
     # The data of a global service keeps no other container on its hosts.
-    return homes | dict.fromkeys(everywhere - confirmed, {host.id for host in hosts}), confirmed
+    all_ids = {host.id for host in hosts}
+    return homes | dict.fromkeys(everywhere - confirmed, all_ids), confirmed
 
 
 def _check_no_better_copy(name: str, unit: _Unit, candidates: Sequence[Host], copies: Sequence[_Copy]) -> None:

@@ -25,6 +25,7 @@ from node.api.calls.context import Scope, caller_of, role_of, scope_of, session_
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.calls.refusals import with_current_advice
 from node.api.calls.times import format_time
+from node.api.compose_projects import check_no_compose_project
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
 from node.api.definitions.definition import Definition, Effect, Role
 from node.api.definitions.projects import PROJECT
@@ -427,7 +428,9 @@ class Api:
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
                     return 200, render(call, STACK_PLAN, plan)
-            await record_existing_volumes(call, command, is_privileged=not is_restricted and confinement is None)
+            is_privileged = not is_restricted and confinement is None
+            await check_no_compose_project(call, command, is_privileged=is_privileged)
+            await record_existing_volumes(call, command, is_privileged=is_privileged)
             done = await self._replica.submit(command)
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None

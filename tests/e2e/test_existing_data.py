@@ -127,7 +127,7 @@ def test_plain_up_starts_no_second_database_beside_a_project(
         shell(cluster, "h2", f"cd /run/{project}; {docker_compose} down -v")
 
 
-def test_automatic_pin_hides_no_project_and_a_stopped_one_hands_its_folder_over(
+def test_stopped_project_is_adopted_and_its_kept_containers_hinder_no_later_deployment(
     cluster: Cluster, docker_compose: Path
 ) -> None:
     file = COMPOSE_FILE.replace("[data:", "[/var/lib/forum:")
@@ -137,8 +137,10 @@ def test_automatic_pin_hides_no_project_and_a_stopped_one_hands_its_folder_over(
     shell(cluster, "h2", f"cd /run/forum; {docker_compose} up -d --wait db")
     shell(cluster, "h2", f"docker exec forum-db-1 psql -c 'CREATE TABLE rows ()'; cd /run/forum; {docker_compose} stop")
     refused = shell(cluster, "h2", "cd /run/forum; node compose up -d", check=False)
-    assert (refused.returncode, "kept on host h1" in refused.stderr) == (1, True), refused.stderr
+    assert (refused.returncode, "--adopt --here" in refused.stderr) == (1, True), refused.stderr
     write_project(cluster, "forum", file)
+    shell(cluster, "h2", "cd /run/forum; node compose up -d --adopt --here")
+    cluster.node("h1", "stack", "rm", "forum", "--yes")
     shell(cluster, "h2", "cd /run/forum; node compose up -d")
     cluster.inside("h2", "forum_db_1", "psql", "-c", "TABLE rows")
     cluster.node("h1", "stack", "rm", "forum", "--yes")
@@ -175,8 +177,51 @@ def test_database_goes_to_its_folder_and_waits_for_the_server_that_runs_there(cl
     cluster.node("h1", "stack", "rm", "pg", "--yes")
 
 
+@pytest.mark.parametrize(
+    ("name", "mount"),
+    [
+        ("parent", "-v /var/lib/parent:/pg -e PGDATA=/pg/data"),
+        ("link", "-v /var/lib/link/alias:/var/lib/postgresql/data"),
+        ("bound", "-v bound:/var/lib/postgresql/data"),
+    ],
+)
+def test_database_waits_for_a_server_that_reaches_its_folder_another_way(
+    cluster: Cluster, name: str, mount: str
+) -> None:
+    folder, options = f"/var/lib/{name}", "-e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
+    shell(cluster, "h2", f"mkdir -p {folder}/data; ln -s data {folder}/alias")
+    shell(cluster, "h2", f"docker volume create {name} -o type=none -o o=bind -o device={folder}/data")
+    shell(cluster, "h2", f"docker run -d --name {name} {options} {mount} {IMAGE}")
+    shell(cluster, "h2", f"docker run -d --name {name}-backup -v {folder}:/all busybox sleep 999")
+    shell(cluster, "h2", f"until docker exec {name} pg_isready -h 127.0.0.1 -q; do sleep 1; done")
+    create = f"node service create {name}/db {IMAGE} --create-stack {options} -v {folder}/data:/var/lib/postgresql/data"
+    waiting = shell(cluster, "h1", f"{create} --wait-timeout 10", check=False)
+    assert (waiting.returncode, f"{name} outside Corral writes to" in waiting.stderr) == (3, True), waiting.stderr
+    shell(cluster, "h2", f"docker stop {name}")
+    shell(cluster, "h2", f"until docker exec r-{name}_db_1 pg_isready -h 127.0.0.1 -q; do sleep 1; done")
+    cluster.node("h1", "stack", "rm", name, "--yes")
+
+
+def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster) -> None:
+    create = (
+        f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"
+    )
+    shell(cluster, "h2", "docker volume create away")
+    cluster.lab.kill("h2")
+    try:
+        eventually(lambda: "h2" in cluster.node("h1", "problems", check=False), "h2 is down", timeout=90)
+        refused = shell(cluster, "h1", create, check=False)
+        assert (refused.returncode, "`node host deactivate h2`" in refused.stderr) == (1, True), refused.stderr
+    finally:
+        cluster.lab.start("h2")
+        cluster.start("h2")
+    eventually(lambda: shell(cluster, "h1", create, check=False).returncode == 0, "h2 answers again")
+    assert "r-away_db_1" in cluster.docker_names("h2")
+    cluster.node("h1", "stack", "rm", "away", "--yes")
+
+
 def test_folder_of_a_running_project_is_neither_copied_nor_left_behind(cluster: Cluster, docker_compose: Path) -> None:
-    file, folder = COMPOSE_FILE.replace("[data:", "[./pgdata:"), "/run/blog"
+    file, folder = COMPOSE_FILE.replace("[data:", "[./pgdata:"), "/var/lib/blog"
     for host in ("h1", "h2"):
         cluster.lab.exec(host, ["sh", "-c", f"mkdir -p {folder}; cat >{folder}/compose.yaml"], input=file)
     shell(cluster, "h2", f"cd {folder}; {docker_compose} up -d --wait")

@@ -1,6 +1,6 @@
 """A peer link for tests of a single node."""
 
-from node.capabilities.volumes.inventory import LIST_VOLUMES
+from node.capabilities.volumes.inventory import FIND_COMPOSE_CONTAINERS, LIST_VOLUMES
 from node.parts import Part
 from node.peers.rpc import LinkDownError, PeerCaller, RpcHandler
 from protocol.ids import NodeId
@@ -25,9 +25,9 @@ class LoopbackLink:
 
 
 class EmptyHostsLink(LoopbackLink):
-    """A LoopbackLink on which the other hosts answer one request: they list no volumes."""
+    """A LoopbackLink on which the other hosts answer only that they have no data."""
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-        if node != self._me and kind == LIST_VOLUMES.kind:
+        if node != self._me and kind in (LIST_VOLUMES.kind, FIND_COMPOSE_CONTAINERS.kind):
             return LIST_VOLUMES.reply.encode([])
         return await super().request(node, kind, payload, timeout=timeout)

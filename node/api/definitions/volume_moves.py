@@ -84,12 +84,13 @@ def _folder_groups(state: State, host: Host) -> Iterator[MigrationGroup]:
 
 
 def _plan_values(state: State, group: MigrationGroup, target: Host | None, why: str | None) -> Values:
-    users = (*(state.services[each] for each in group.service_ids), *(row for row in group.rows if not row.service_id))
+    launches = [state.services[each].launch for each in group.service_ids]
+    launches += [row.launch for row in group.rows if row.service_id is None]
     return {
         "volumes": list(group.volumes),
         "containers": [each.title for each in group.rows],
         "serviceIds": [format_id("service", each) for each in group.service_ids],
-        "isGlobal": bool(users) and all(is_global(each.launch.labels) for each in users),
+        "isGlobal": bool(launches) and all(is_global(each.labels) for each in launches),
         "toHostId": None if target is None else format_id("host", target.id),
         "why": why,
     }

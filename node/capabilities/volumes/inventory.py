@@ -4,7 +4,7 @@ The lists are not stored in the Raft log. Docker visits every file to find the s
 sizes only when a listing asks for them, and pauses afterwards, so that it spends at most a tenth of its time measuring.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
@@ -24,7 +24,7 @@ from node.peers.rpc import (
     fan_out,
     msgpack_codec,
 )
-from node.ports import EngineError, EngineVolume, HasState, OutcomeUnknown
+from node.ports import ComposeContainer, EngineError, EngineVolume, HasState, OutcomeUnknown
 from node.runtime.wakeup import Wakeup
 from node.state.resources.volumes import comparable_name, is_folder
 from protocol.messages import Kind
@@ -41,10 +41,16 @@ MAX_ASKED = 100
 """Hosts that are asked at the same time."""
 MAX_VOLUMES = 2048
 """Most volumes that are listed per host."""
+MAX_COMPOSE_CONTAINERS = 128
+"""Most containers of a Docker Compose project that are listed per host."""
 
 
 LIST_VOLUMES = Rpc(Kind.VOLUMES, TEXT, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
 """Searches as `VolumeInventory.find` does, for names that are separated by NUL. An empty request lists all volumes."""
+FIND_COMPOSE_CONTAINERS = Rpc(
+    Kind.COMPOSE_CONTAINERS, TEXT, msgpack_codec(list[ComposeContainer]), timeout=REPLY_TIMEOUT, errors=(EngineError,)
+)
+"""Searches as `VolumeInventory.find_compose_containers` does, for the name of a project."""
 REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
 """Removes a volume by name.  Returns why Docker has refused, or an empty string."""
 
@@ -55,6 +61,8 @@ class VolumeEngine(Protocol):
     async def list_volumes(self) -> tuple[EngineVolume, ...]: ...
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]: ...
+
+    async def list_compose_containers(self) -> Sequence[ComposeContainer]: ...
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the size of each volume in bytes, by name."""
@@ -81,6 +89,7 @@ class VolumeInventory:
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = LIST_VOLUMES.serve(self._handle_listing) | REMOVE_VOLUME.serve(self._handle_removal)
+        handlers |= FIND_COMPOSE_CONTAINERS.serve(self._handle_compose_search)
         return Part("volumes", self.run, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -121,6 +130,13 @@ class VolumeInventory:
         replies = await LIST_VOLUMES.gather(self.link, hosts, "\0".join(sorted(names)))
         return {host_id: {each.name: each for each in found} for host_id, found in replies.items()}
 
+    async def find_compose_containers(self, hosts: Collection[Host], project: str) -> dict[int, list[ComposeContainer]]:
+        """Return the containers with data that Docker Compose has for a project in any spelling, by host id.
+
+        Hosts that do not answer are left out.
+        """
+        return await FIND_COMPOSE_CONTAINERS.gather(self.link, hosts, project)
+
     async def remove(self, host: Host, name: str) -> None:
         """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
         try:
@@ -137,6 +153,11 @@ class VolumeInventory:
         except EngineError as error:
             return str(error) or "failed"
         return ""
+
+    async def _handle_compose_search(self, caller: PeerCaller, project: str) -> list[ComposeContainer]:
+        wanted, containers = comparable_name(project), await self.engine.list_compose_containers()
+        found = [each for each in containers if each.data and comparable_name(each.project) == wanted]
+        return found[:MAX_COMPOSE_CONTAINERS]
 
     async def _ask(self, host: Host) -> None:
         found = await LIST_VOLUMES.call(self.link, host.node, "")

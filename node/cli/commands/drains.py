@@ -172,7 +172,7 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
 def _move_data(
     session: ApiSession, found: Sequence[NamedRow], *, overwrite: bool, dry_run: bool, yes: bool
 ) -> list[Json]:
-    """Move the volumes that services and containers have on a host, and return the plans, also those of impossible moves."""
+    """Move the volumes that are in use on a host, and return the plans, also those of impossible moves."""
     if len(found) > 1 or not session.settings.wait:
         raise click.UsageError("--with-data takes one host, and waits")
     planned = [each for each in plan_moves(session, found[0].id, {}) if each["containers"] or each["serviceIds"]]

@@ -1,6 +1,6 @@
 """`compose up --adopt`: stops the containers that Docker Compose runs for a project, so that the stack can take over.
 
-Without that option, `up` refuses to start a service beside such a container, or without its data.
+Without that option, the API refuses the stack if such a container has data: see node.api.compose_projects.
 
 The containers are never removed. They are reached through each host's Docker socket, as with `node docker`, so only
 owners of the environment and administrators can adopt a project.
@@ -9,7 +9,7 @@ owners of the environment and administrators can adopt a project.
 import base64
 import json
 from collections.abc import Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
@@ -23,7 +23,7 @@ from node.cli.session import ApiSession
 from node.compose.pinning import host_of
 from node.compose.plan import PlanEntry
 from node.model import ServiceConfig
-from node.state.resources.volumes import comparable_name, is_system_path, local_volumes, mounts_with_targets
+from node.state.resources.volumes import comparable_name, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.units import launches_of
@@ -33,13 +33,12 @@ Json = dict[str, Any]
 LABEL_PREFIX = "com.docker.compose."
 DOCKER_TIMEOUT = 30.0
 """Seconds to wait for Docker's response. A stop has no limit here, because Docker applies the container's own."""
-_LIVE_STATES = ("running", "paused", "restarting")
 _LIST = "/containers/json?" + urlencode({"all": 1, "filters": json.dumps({"label": [f"{LABEL_PREFIX}oneoff=False"]})})
 
 
 @dataclass(frozen=True, slots=True)
-class ComposeContainer:
-    """A container that Docker Compose has created."""
+class Adoptable:
+    """A container that Docker Compose has created, and that a service of the stack can replace."""
 
     host: Json
     """The API's row of the container's host."""
@@ -53,7 +52,7 @@ class ComposeContainer:
         return clean(f"{self.row['Names'][0].lstrip('/')} on {self.host['name']}")
 
 
-def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool) -> list[ComposeContainer]:
+def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool) -> list[Adoptable]:
     """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
 
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or, unless
@@ -73,52 +72,16 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     if len(places) > 1:
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
     for each in () if abandons_data else found:
-        _check_gets_data(each, needs_pin=True)
+        _check_gets_data(each)
     return found
 
 
-def check_no_project_data(deployment: Deployment, plan: Sequence[PlanEntry]) -> None:
-    """Raise CliError if Docker Compose still writes the data of a new service, or has data that it would not get.
-
-    This is for `up` without --adopt. It also asks the hosts that a pin excludes, since the pin may be automatic. Hosts
-    that cannot be asked are passed over.
-    """
-    new = [each for each in plan if "create" in each.steps and each.wanted]
-    for each in _find_containers(deployment, new, _reachable_hosts(deployment) if new else (), CliError):
-        if each.row["State"] in _LIVE_STATES and (mounts := _data_mounts(each)):
-            here = " --here" if any(mount["Type"] == "bind" for mount in mounts) else ""
-            raise CliError(
-                clean(f"Docker Compose runs {each.title}, which has data in {', '.join(map(_title_of, mounts[:3]))}"),
-                try_=f"to take it over, run this with --adopt{here} in that project; --abandon-data goes on anyway",
-            )
-        _check_gets_data(each, needs_pin=False)
-
-
-def _check_gets_data(container: ComposeContainer, *, needs_pin: bool) -> None:
-    """Raise CliError if the container's successor would start without some of its data.
-
-    With `needs_pin`, a folder counts only if the successor is pinned to its host. Otherwise the API's search suffices.
-    """
-    for path, advice in _data_left_behind(container, needs_pin=needs_pin):
+def _check_gets_data(container: Adoptable) -> None:
+    """Raise CliError if the container's successor would start without some of its data."""
+    for path, advice in _data_left_behind(container):
         what = f"service {container.successor.name} would start without the data of {container.title} in {path}"
         without = "to go on without it, add --abandon-data, or remove that container with `docker rm`"
         raise CliError(clean(what), try_=clean(f"{advice}; {without}"))
-
-
-def _data_mounts(container: ComposeContainer) -> list[Json]:
-    """Return Docker's entries for the volumes and folders that a container may write to, except system paths."""
-    written = (each for each in container.row.get("Mounts") or () if each["RW"])
-    return [
-        each
-        for each in written
-        if each["Type"] == "volume" or (each["Type"] == "bind" and not is_system_path(each["Source"]))
-    ]
-
-
-def _title_of(mount: Json) -> str:
-    """Return the name by which users know a mount: for an anonymous volume, that is its path in the container."""
-    source: str = mount.get("Name") or mount["Source"]
-    return str(mount["Destination"]) if ANONYMOUS_VOLUME.match(source) else source
 
 
 def _project_volumes(config: ServiceConfig) -> dict[str, str]:
@@ -136,24 +99,19 @@ def _reachable_hosts(deployment: Deployment) -> list[Json]:
     return [row for row in rows if row.get("agentState") not in UNREACHABLE_STATES]
 
 
-def _find_containers(
-    deployment: Deployment, plan: Sequence[PlanEntry], hosts: Sequence[Json], *ignored: type[Exception]
-) -> Iterator[ComposeContainer]:
-    """Yield Docker Compose's containers on `hosts` for the services in `plan`, skipping `ignored` errors."""
+def _find_containers(deployment: Deployment, plan: Sequence[PlanEntry], hosts: Sequence[Json]) -> Iterator[Adoptable]:
+    """Yield Docker Compose's containers on `hosts` for the services in `plan`."""
     project, session = deployment.project, deployment.stack.session
     configs = {each.name: each.wanted.config for each in plan if each.wanted}
     for host in hosts:
-        rows = []
-        with suppress(*ignored):
-            rows = json.loads(_ask_docker(session, host, "GET", _LIST))
-        for row in rows:
+        for row in json.loads(_ask_docker(session, host, "GET", _LIST)):
             config = configs.get(project.names.get(row["Labels"].get(f"{LABEL_PREFIX}service"), ""))
             theirs = row["Labels"].get(f"{LABEL_PREFIX}project", "")
             if config and comparable_name(theirs) == comparable_name(project.name):
-                yield ComposeContainer(host, row, config)
+                yield Adoptable(host, row, config)
 
 
-def _data_left_behind(container: ComposeContainer, *, needs_pin: bool) -> Iterator[tuple[str, str]]:
+def _data_left_behind(container: Adoptable) -> Iterator[tuple[str, str]]:
     """Yield the path of each writable mount whose data the container's successor would not get, with advice."""
     config, host = container.successor, container.host["name"]
     mounts = (text for launch in launches_of(config.launch, config.sidekicks) for text in launch.data_volumes)
@@ -165,14 +123,14 @@ def _data_left_behind(container: ComposeContainer, *, needs_pin: bool) -> Iterat
             declare = f"declare its volume with `name: {mount['Name']}`"
             yield path, "copy that data into a named volume first" if is_anonymous else declare
         elif mount["Type"] == "bind" and any(path == target for _, target in ours):
-            reaches_host = host_of(config) == host.lower() or not (needs_pin or host_of(config))
-            if not (reaches_host and (mount["Source"], path) in ours):
+            is_pinned_there = host_of(config) == host.lower()
+            if not (is_pinned_there and (mount["Source"], path) in ours):
                 volume = _project_volumes(config).get(path)
                 first = f" (if the stack has the volume {volume}, `node compose down` and remove that first)"
                 yield path, f"run this with --here in the project's folder on {host}{first if volume else ''}"
 
 
-def take_over(deployment: Deployment, containers: Sequence[ComposeContainer]) -> None:
+def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:
     """Stop Docker Compose's `containers`, disable their restart policy, and replace the stack's that fail to start.
 
     Call this when the stack's services exist, before they start. Raises CliError, without having changed anything, if
@@ -196,7 +154,7 @@ def take_over(deployment: Deployment, containers: Sequence[ComposeContainer]) ->
                 session.client.delete(session.path("container", row["id"]))
 
 
-def _check_volume_homes(session: ApiSession, containers: Sequence[ComposeContainer]) -> None:
+def _check_volume_homes(session: ApiSession, containers: Sequence[Adoptable]) -> None:
     """Raise CliError unless the cluster will use the volumes on the project's host, and not others of their names."""
     homes = {(row["name"], row["hostId"]) for row in session.list("volume", removed_null="") if not row.get("copy")}
     for each in containers:

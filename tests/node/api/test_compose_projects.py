@@ -1,0 +1,68 @@
+"""No request creates a stack or service beside a Docker Compose project of that name which has data."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from node import commands as c
+from node.compose.project import HASH
+from node.ports import ComposeContainer
+from tests.fakes.states import done, grown, node_id, with_stack
+from tests.node.api.test_existing_volumes import PROJECT, Site
+
+ANONYMOUS = ComposeContainer(
+    name="my_shop-my_db-1", project="my_shop", service="my_db", is_running=False, data={"a" * 64: "/var/lib/db"}
+)
+FILE = "services: {my_db: {image: postgres}}"
+SERVICE = {"name": "my-db", "environmentId": "1e1", "launchConfig": {"imageUuid": "docker:db", "labels": {HASH: "1"}}}
+
+
+def site_with(container: ComposeContainer, stack: str = "other") -> Site:
+    site = Site(state=with_stack(grown(3), stack))
+    site.engines[node_id(3)].compose_containers.append(container)
+    return site
+
+
+@pytest.mark.parametrize(
+    ("stack", "path", "body"),
+    [
+        ("other", "environments?", {"name": "my-shop"}),
+        ("other", "environments?", {"name": "MyShop", "dockerCompose": FILE}),
+        ("my-shop", "services?", SERVICE),
+        ("my-shop", "environments/1e1?action=upgrade&", {"dockerCompose": FILE}),
+        ("my-shop", "environments/1e1?action=upgrade&", {"dockerCompose": FILE, "releaseKey": "a"}),
+    ],
+)
+async def test_each_way_to_deploy_the_project_is_refused_until_the_caller_insists(
+    stack: str, path: str, body: dict[str, Any]
+) -> None:
+    site = site_with(ANONYMOUS, stack)
+    refused = await site.client.post(f"{PROJECT}/{path}", body)
+    assert (refused.status, "my_shop-my_db-1 on h3, with data in /var/lib/db" in str(refused.body)) == (409, True)
+    assert (await site.client.post(f"{PROJECT}/{path}ignoreCompose=true", body)).status < 300
+
+
+@pytest.mark.parametrize("change", [{"project": "blog"}, {"service": "cache"}, {"data": {}}])
+async def test_other_containers_and_those_without_data_refuse_nothing(change: dict[str, Any]) -> None:
+    site = site_with(replace(ANONYMOUS, **change), "my-shop")
+    assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 201
+
+
+@pytest.mark.parametrize(("is_running", "home", "status"), [(False, 3, 201), (False, 2, 409), (True, 3, 409)])
+async def test_stopped_container_whose_data_was_adopted_refuses_nothing(
+    is_running: bool, home: int, status: int
+) -> None:
+    site = Site(state=done(grown(3), c.RecordVolumeHomes(name="db", host_ids=(home,))))
+    site.engines[node_id(3)].compose_containers.append(replace(ANONYMOUS, is_running=is_running, data={"db": "/db"}))
+    assert (await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})).status == status
+
+
+@pytest.mark.parametrize("role", ["member", "restricted"])
+async def test_caller_without_privileges_is_refused_and_learns_no_host_or_path(role: str) -> None:
+    site = site_with(replace(ANONYMOUS, data={"/home/ann/db": "/db"}))
+    site.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=False))
+    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": role})).body
+    site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
+    refused = await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})
+    assert (refused.status, "ann" in str(refused.body), "h3" in str(refused.body)) == (409, False, False)
