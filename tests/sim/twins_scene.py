@@ -20,6 +20,8 @@ from tests.node.plan.host.test_twins import NFS, created, pair
 HOSTS = (1, 2)
 """The ids of the hosts, and of the container on each."""
 STEP_MS, STEPS_PER_REPORT = 500, 10
+REPORT_LOSS = 0.7
+"""In every other seed, the chance that a host's report is lost while the state says that its container waits."""
 
 
 class TwinsStory:
@@ -29,6 +31,7 @@ class TwinsStory:
         self._rng, self._show, self._now = Random(seed), show, NOW
         self._state = pair(NFS, NFS | {"requested_host_id": 2})
         self._docker = dict(zip(HOSTS, created(self._state), strict=True))
+        self._loses_reports = seed % 2 == 1
 
     @property
     def trace(self) -> str:
@@ -40,6 +43,7 @@ class TwinsStory:
 
     def run(self) -> None:
         self._play(400, operator_rate=0.15)
+        self._loses_reports = False
         for host in HOSTS:
             self._commit(c.SetContainerDesired(id=host, desired="running", why=""))
         self._play(200, operator_rate=0.0)
@@ -58,13 +62,18 @@ class TwinsStory:
 
     def _reconcile(self, host: int, *, reports: bool) -> None:
         plan = plan_host(self._state, host, (self._docker[host],), FRESH, self._now, state_is_current=True)
-        if reports:
+        if reports and not self._is_report_lost(host):
             self._commit(c.ReportContainers(node=self._state.hosts[host].node, observations=plan.observations))
         for action in plan.actions:
             if isinstance(action, Start):
                 self._docker[host] = make(self._state.containers[host], started=self._now)
             elif self._rng.random() < 0.3:
                 self._docker[host] = replace(self._docker[host], status="exited", exit_code=0, finished=self._now)
+
+    def _is_report_lost(self, host: int) -> bool:
+        """A start is never lost: the product relies on its report within REPORT_DELAY_MS."""
+        waits = self._state.containers[host].seen.awaits_twin and self._docker[host].status != "running"
+        return self._loses_reports and waits and self._rng.random() < REPORT_LOSS
 
     def _commit(self, command: c.AnyCommand) -> None:
         self._show(f"{self.lived:6.1f} {command}")
