@@ -404,7 +404,9 @@ class ServicesStory:
         machine = self._busy_machine()
         self._begin(self.scale, self.scale, keeps=True, may_storm=False)
         self.world.afflict(machine, "cut off", 2)  # Ends just before the grace time does.
-        await self._wait(6, harms=False)
+        await self._wait(1, harms=False)
+        self._require(self.world.state.hosts[machine.id].up, f"h{machine.id} is marked down within its grace time")
+        await self._wait(5, harms=False)
         foretold = self._forecast(machine)
         self.world.afflict(machine, self.rng.choice(sorted(AWAY)), PATIENCE)
         there = {row.id for row in self._units() if row.host_id == machine.id}
