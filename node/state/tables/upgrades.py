@@ -66,7 +66,7 @@ from node.state.service_states import (
 )
 from node.state.sidekick_upgrades import pick_renewed_sidekicks
 from node.state.tables.containers import set_container_desired
-from node.state.tables.health import container_health, is_container_ready
+from node.state.tables.health import RELAPSE_MS, container_health, is_container_ready
 from node.state.tables.service_links import copy_links_to_successor
 from node.state.tables.services import (
     changeable_service,
@@ -292,9 +292,16 @@ def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spar
 def _serves(txn: Txn, rows: list[Container]) -> bool:
     """Whether one of these containers works, with its sidekicks.  A job that has ended serves no one."""
     return any(
-        all(_is_working(txn, part) for part in unit) and any(part.seen.status == "running" for part in unit)
+        all(_is_working(txn, part) and not _is_between_crashes(txn, part) for part in unit)
+        and any(part.seen.status == "running" for part in unit)
         for unit in map(txn.allocations.unit_of, rows)
     )
+
+
+def _is_between_crashes(txn: Txn, row: Container) -> bool:
+    """Whether a container runs only because it has just been restarted after a crash."""
+    has_crashed = row.seen.status == "running" and row.seen.starts > row.restarts_wanted + 1
+    return txn.feature_level >= 5 and has_crashed and txn.at - (row.seen.started or 0) < RELAPSE_MS
 
 
 def _may_overlap(txn: Txn, service: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> bool:

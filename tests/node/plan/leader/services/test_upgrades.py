@@ -523,6 +523,20 @@ def test_upgrade_takes_the_place_of_a_failed_one_and_rolls_back_to_the_same_old_
     assert cluster.fewest >= 2
 
 
+@pytest.mark.parametrize(("has_run_ms", "keeps_old"), [(100, True), (60_000, False)])
+def test_container_between_two_crashes_does_not_displace_the_old_one(has_run_ms: int, keeps_old: bool) -> None:
+    cluster = Cluster(scale=2)
+    before = {row.id for row in cluster.rows}
+    cluster.upgrade()
+    fail(cluster, 5, "exited")
+    new = next(row for row in cluster.rows if row.id not in before)
+    seen = ContainerStatus(status="running", external_id="new", starts=3, started=cluster.now - has_run_ms)
+    node = cluster.state.hosts[new.host_id or 0].node
+    cluster.do(ReportContainers(node=node, observations=(Observation(container_id=new.id, seen=seen),)))
+    cluster.do(UpgradeService(id=1, launch=MENDED))
+    assert (before <= {row.id for row in cluster.rows if row.desired != "removed"}) == keeps_old
+
+
 @pytest.mark.parametrize("second_for", [0, 1, 60])
 @pytest.mark.parametrize("first_for", [1, 60])
 @pytest.mark.parametrize("fields", [{}, {"retain_ip": True}, {"launch": launch(ports=("8088:80/tcp",))}])
