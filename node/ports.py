@@ -177,6 +177,7 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     health_output: str = ""
     """What the last check has written, if the container is unhealthy."""
     exit_code: int | None
+    """None unless it has exited. The agent also clears it for an interrupted job (node.plan.host.interrupted)."""
     started: int | None
     """The latest start, in milliseconds since the epoch."""
     finished: int | None
@@ -397,6 +398,12 @@ class Engine(Protocol):
 
     async def ping(self) -> None:
         """Return once the engine answers; if it hangs, this does not return."""
+
+    async def up_since(self) -> int:
+        """Return when the engine started, in milliseconds since the epoch, or 0 if that is unknown.
+
+        Raises EngineError if the engine is shutting down, even if it still answers other calls.
+        """
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers are running.

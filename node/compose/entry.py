@@ -503,11 +503,6 @@ def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: b
         policy = "always"
     if "condition" in deploy:
         policy = values.one_of("none", "on-failure", "any", "always", "unless-stopped")(deploy["condition"])
-        if policy == "on-failure" and not is_job:
-            deploy["condition"].warn(
-                "with on-failure the service is a job, and stays stopped after a reboot: "
-                "give a server the condition any, and a job the mode replicated-job"
-            )
     if "max_attempts" in deploy and policy == "on-failure":
         policy = f"on-failure:{values.integer(deploy['max_attempts'])}"
     elif "max_attempts" in deploy:

@@ -32,7 +32,14 @@ from node.engine.foreign_containers import find_foreign_writer, list_compose_con
 from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
 from node.engine.images import fetch_registry_digest, pull_image, verify_origin
-from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, parse_created_container
+from node.engine.inspecting import (
+    NAME_LABEL,
+    inspect_container,
+    is_in_state,
+    network_of,
+    parse_created_container,
+    read_engine_start,
+)
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, explain_leaked_port, find_address_holder, remove_network
 from node.engine.processes import find_containers
@@ -170,6 +177,11 @@ class DockerEngine:
         """Ping Docker from the event loop, so that a hung engine occupies no thread."""
         async with get_raw(self._url, "/_ping", {}):
             pass
+
+    async def up_since(self) -> int:
+        """Return when Docker started; raise EngineError if it is stopping."""
+        await self._check_not_stopping()  # First, because under systemd the next Docker may be the one that answers.
+        return await self._call(read_engine_start)
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers have a live process, without calling Docker."""

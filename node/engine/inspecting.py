@@ -117,6 +117,19 @@ def network_of(client: docker.APIClient, external_id: str, root: Path) -> Contai
         raise EngineError("failed", f"cannot read /etc/resolv.conf of the container: {error.strerror}") from None
 
 
+def read_engine_start(client: docker.APIClient) -> int:
+    """Return when Docker started, in milliseconds since the epoch, or 0 if it runs with `--bridge=none`.
+
+    The API has no such field, but Docker creates its default network anew at each start. It keeps the network only if
+    containers have survived the restart (`live-restore`), and then it has stopped none.
+    """
+    try:
+        created = client.inspect_network("bridge")["Created"]
+    except docker.errors.NotFound:
+        return 0
+    return int(datetime.fromisoformat(created).timestamp() * 1000)  # Unlike a container's times, this one is local.
+
+
 def read_health(found: Mapping[str, Any]) -> tuple[EngineHealth, bool]:
     """Return the health in Docker's inspect response `found`, and whether it is inferred instead of Docker's status.
 

@@ -88,6 +88,8 @@ class MemoryEngine:
     pullable: set[str] = field(default_factory=set)
     """The names of the images that can be pulled; ignored if `images` is None."""
     is_up: bool = True
+    started: int = 0
+    """When the engine last started, in milliseconds since the epoch."""
     pushed: dict[str, str] = field(default_factory=dict)
     """The registry's digest for each tag that was pushed again; other tags have their `first_digest`."""
     builds: dict[str, ImageBuild] = field(default_factory=dict)
@@ -125,6 +127,10 @@ class MemoryEngine:
 
     async def ping(self) -> None:
         await self._reach()
+
+    async def up_since(self) -> int:
+        await self._reach()
+        return self.started
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         await trio.lowlevel.checkpoint()

@@ -68,6 +68,7 @@ from node.plan.host.agent_steps import (
     pruned,
     stop_timeout_of,
 )
+from node.plan.host.interrupted import CleanExit, unreported_exits, with_verdicts
 from node.ports import Engine, EngineContainer, EngineError, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
@@ -165,6 +166,8 @@ class Agent:
         self._report_again_at = 0.0
         self._pulls: dict[str, trio.CancelScope] = {}
         """Running pulls, by the key of their container."""
+        self._successes = frozenset[CleanExit]()
+        """The exits that this agent has seen before Docker went down, and that the state does not have yet."""
         self._images = Wakeup()
         self.wakeup = Wakeup()
         self.bridge_addresses: Mapping[str, str] = {}
@@ -314,6 +317,7 @@ class Agent:
         is_current = self._consensus.is_current
         has_caught_up = self._may_start_containers(state)
         may_run = (self._ready is None or self._ready.is_set()) and has_caught_up
+        containers = await self._judge_exits(state, containers)
         plan = await in_slices(
             host_steps(
                 state,
@@ -338,6 +342,18 @@ class Agent:
         held = self._quiescer.held() if self._quiescer and plan.actions else ()
         self._begin(nursery, (each for each in plan.actions if each.key not in held))
         return _seconds_until_next_round(plan, now) if has_caught_up else CATCH_UP_POLL
+
+    async def _judge_exits(self, state: State, containers: tuple[EngineContainer, ...]) -> tuple[EngineContainer, ...]:
+        """Return `containers` without the exit codes of the run-once containers that a shutdown has interrupted.
+
+        Raises EngineError if there is a new exit while Docker is stopping, so that it is judged when Docker is back.
+        """
+        exits = unreported_exits(state, containers)
+        self._successes &= exits
+        if new := exits - self._successes:
+            up_since = await self._engine.up_since()
+            self._successes |= {each for each in new if each.finished >= up_since}
+        return with_verdicts(state, containers, self._successes)
 
     async def _stop_all(self, nursery: trio.Nursery) -> float:
         """Run one round of a fenced host; return how long to wait for the next."""

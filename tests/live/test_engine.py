@@ -21,6 +21,7 @@ from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
 from node.runtime.untrusted_files import HEAD_BYTES
 from node.state.resources.addresses import gateway_of
 from scripts.lablib import Lab
+from scripts.lablib.engine import stop_engine
 from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import ENGINES, client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
@@ -99,6 +100,22 @@ async def test_exit_is_seen_with_its_code(engine: DockerEngine) -> None:
         assert seen.exit_code == 3
         assert seen.started is not None
         assert seen.finished is not None  # Not later than `started`, for one that ends at once: Docker notes both late.
+    finally:
+        await engine.remove(external_id)
+
+
+async def test_start_of_docker_lies_between_the_exits_before_and_after_it(engine: DockerEngine, lab: Lab) -> None:
+    said = {"command": ("sh", "-c", 'trap "exit 0" TERM; sleep 9999 & wait')}
+    external_id = await engine.create(spec_of("busybox:latest", "r-traps", CLUSTER, said=said))
+    try:
+        await engine.start(external_id)
+        stop_engine(lab.space("h1"))
+        lab.start("h1")
+        [interrupted] = await engine.list_containers()
+        await engine.start(external_id)
+        await engine.stop(external_id, 1)
+        [stopped] = await engine.list_containers()
+        assert 0 < (interrupted.finished or 0) < await engine.up_since() < (stopped.finished or 0)
     finally:
         await engine.remove(external_id)
 

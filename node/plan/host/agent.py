@@ -37,6 +37,7 @@ from node.plan.host.agent_steps import (
     must_wait,
     stop_timeout_of,
 )
+from node.plan.host.interrupted import describe_exit, without_interrupted
 from node.plan.host.logins import login_warning, pull_login
 from node.plan.host.names import is_preferred, resolv_conf_of
 from node.plan.host.recreating import can_escape_isolation, has_unrecorded_volumes
@@ -183,7 +184,7 @@ def host_steps(
     actions.wait_for_leftovers(_leftovers(rows, known, strays if state_is_current else ()))
     actions.note_resolving(rows.values())
     observations, failures = list[Observation](), list[Failure]()
-    for uuid, row in rows.items():
+    for uuid, row in (rows if state_is_current else without_interrupted(rows, known)).items():
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
@@ -671,7 +672,7 @@ def _start_again(row: Container, there: EngineContainer, attempt: Attempt, now: 
     # If the clock was set back, the container must still not wait longer than the back-off.
     if now < start_at <= now + backoff_ms(quick_exits):
         return _Wait(start_at)
-    why = f"{row.title} {_exit_message(there)}"
+    why = f"{row.title} {describe_exit(there)}"
     return Start(key=row.uuid, external_id=there.external_id, quick_exits=quick_exits + 1, why=why)
 
 
@@ -746,7 +747,7 @@ def observe(
         # It holds neither an address nor ports.  The host goes on trying.
         return ContainerStatus(status="gone", message=message, started=there.started, starts=count_starts(row, there))
     if message is None and there.status == "exited" and row.desired == "running":
-        message = _exit_message(there)
+        message = describe_exit(there)
     if message is None and there.health == "unhealthy":
         check = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
         output = "" if row.launch.secret_references else there.health_output  # It may quote a password.
@@ -788,8 +789,3 @@ def _observe_absent(row: Container, attempt: Attempt) -> ContainerStatus:
     if attempt.busy is Pull or _needs_pull(row, attempt):
         return msgspec.structs.replace(before, status="pulling", message=f"pulling {row.launch.image}")
     return before
-
-
-def _exit_message(there: EngineContainer) -> str:
-    how = "exited" if there.exit_code is None else f"exited with code {there.exit_code}"
-    return f"{how}: out of memory" if there.out_of_memory else how

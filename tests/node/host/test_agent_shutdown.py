@@ -1,0 +1,150 @@
+"""A run-once container's exit with 0 is a success only if the agent has seen it before Docker went down."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import cast
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from node.consensus.driver import Consensus
+from node.engine.memory import MemoryEngine
+from node.host.agent import CATCH_UP_WITH_LEADER, Agent
+from node.model import ContainerStatus
+from node.plan.host.agent import ENDED_UNSEEN
+from node.plan.host.interrupted import INTERRUPTED
+from node.ports import EngineError
+from node.state.jobs import START_ONCE
+from tests.fakes.replica import FakeReplica
+from tests.fakes.states import grown, launch, node_id, resolved, with_service, with_stack
+from tests.node.plan.leader.services.test_lifecycle import planned
+
+SUCCEEDED, RESTARTED, FAILED = ("exited", 0, 1), ("running", None, 2), ("exited", None, 1)
+
+
+class Replica(FakeReplica):
+    is_current = True
+
+
+class StoppingEngine(MemoryEngine):
+    """Like Docker, it still lists its containers while it shuts down."""
+
+    is_stopping = False
+
+    async def up_since(self) -> int:
+        if self.is_stopping:
+            raise EngineError("unavailable", "Docker is stopping")
+        return await super().up_since()
+
+
+class JobHost:
+    """A host with one job, whose agent a test starts and stops."""
+
+    def __init__(self, policy: str) -> None:
+        job = launch(labels={START_ONCE: "true"}, restart_policy=policy)
+        self.replica = Replica(resolved(planned(with_service(with_stack(grown(1)), scale=1, launch=job))))
+        self.engine = StoppingEngine(self.replica.now_ms)
+
+    @property
+    def seen(self) -> ContainerStatus:
+        return self.replica.state.containers[1].seen
+
+    @property
+    def outcome(self) -> tuple[str, int | None, int]:
+        return self.seen.status, self.seen.exit_code, self.seen.starts
+
+    @asynccontextmanager
+    async def agent(self) -> AsyncIterator[Agent]:
+        """Run a new agent, and let it settle before and after the block."""
+        agent = Agent(node_id(1), cast(Consensus, self.replica), self.engine, now_ms=self.replica.now_ms)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(agent.run)
+            await trio.sleep(40)
+            yield agent
+            await trio.sleep(40)
+            nursery.cancel_scope.cancel()
+
+    async def run_agent(self) -> None:
+        async with self.agent():
+            pass
+
+    def exit(self) -> None:
+        self.replica.now += 1000
+        self.engine.exit(self.seen.external_id or "", 0)
+
+    def start_engine(self) -> None:
+        self.replica.now += 1000
+        self.engine.started, self.engine.is_up, self.engine.is_stopping = self.replica.now, True, False
+
+
+@pytest.mark.parametrize(("policy", "outcome"), [("on-failure", RESTARTED), ("no", FAILED)])
+async def test_exit_while_docker_shuts_down_is_no_success(
+    autojump_clock: MockClock, policy: str, outcome: object
+) -> None:
+    host = JobHost(policy)
+    async with host.agent() as agent:
+        host.engine.is_stopping = True
+        host.exit()
+        await trio.sleep(5)
+        host.engine.is_up = False
+        await agent.report_exited()
+        assert host.seen.message == ENDED_UNSEEN
+        host.start_engine()
+    assert host.outcome == outcome
+
+
+async def test_job_that_a_reboot_interrupts_stays_failed_even_if_the_clock_is_set_back(
+    autojump_clock: MockClock,
+) -> None:
+    host = JobHost("no")
+    await host.run_agent()
+    host.exit()
+    host.start_engine()
+    await host.run_agent()
+    assert (host.outcome, host.seen.message) == (FAILED, INTERRUPTED)
+    host.engine.started = 1
+    await host.run_agent()
+    assert (host.outcome, host.seen.message) == (FAILED, INTERRUPTED)
+
+
+async def test_job_that_finishes_while_the_daemon_restarts_has_succeeded_for_good(autojump_clock: MockClock) -> None:
+    host = JobHost("on-failure")
+    host.start_engine()
+    await host.run_agent()
+    host.exit()
+    await host.run_agent()
+    host.start_engine()
+    await host.run_agent()
+    assert host.outcome == SUCCEEDED
+
+
+async def test_success_that_a_partition_delays_outlasts_a_restart_of_docker(autojump_clock: MockClock) -> None:
+    host = JobHost("on-failure")
+    async with host.agent():
+        host.replica.leaderless_since = 1
+        host.exit()
+        await trio.sleep(5)
+        host.start_engine()
+        await trio.sleep(40)
+        host.replica.leaderless_since = None
+    assert host.outcome == SUCCEEDED
+
+
+async def test_replica_that_lacks_the_success_after_a_reboot_does_not_run_the_job_again(
+    autojump_clock: MockClock,
+) -> None:
+    host = JobHost("on-failure")
+    async with host.agent():
+        stale = host.replica.state
+        host.exit()
+    latest = host.replica.state
+    host.start_engine()
+    host.replica.restore(stale)
+    host.replica.is_current = False
+    async with host.agent():
+        await trio.sleep(2 * CATCH_UP_WITH_LEADER)
+        assert host.replica.state is stale
+        host.replica.restore(latest)
+        host.replica.is_current = True
+    assert host.outcome == SUCCEEDED
