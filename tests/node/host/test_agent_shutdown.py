@@ -108,6 +108,16 @@ async def test_job_that_a_reboot_interrupts_stays_failed_even_if_the_clock_is_se
     assert (host.outcome, host.seen.message) == (FAILED, INTERRUPTED)
 
 
+async def test_job_succeeds_after_the_clock_was_set_back_to_before_the_start_of_docker(
+    autojump_clock: MockClock,
+) -> None:
+    host = JobHost("on-failure")
+    host.engine.started = host.replica.now + 3_600_000
+    async with host.agent():
+        host.exit()
+    assert host.outcome == SUCCEEDED
+
+
 async def test_job_that_finishes_while_the_daemon_restarts_has_succeeded_for_good(autojump_clock: MockClock) -> None:
     host = JobHost("on-failure")
     host.start_engine()
