@@ -31,7 +31,7 @@ from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
 """Most hosts that an error names."""
-_PIN = "keep the service on one host, as with `node compose up --on HOST`"
+_PIN = "choose one host, as with `node compose up --on HOST` or `node run --host HOST`"
 
 
 class _Unit(NamedTuple):
@@ -127,24 +127,34 @@ async def _find_homes(
             if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
-    async for name in with_checkpoints(sorted(unconfirmed & copies.keys())):
-        _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies[name])
+    async for name in with_checkpoints(sorted(unconfirmed)):
+        check_none_silent(_allowed(units[name], silent, {}), _title(name))
+        _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()))
     # What only one host has comes first, since it can decide between the copies of the unit's other data.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
-        if unknown := _allowed(units[name], silent, homes):
-            advice = f"try again when it is back, leave it out with `node host deactivate {unknown[0].name}`, or {_PIN}"
-            raise ApiError("Conflict", f"no answer from {_names(unknown)}, which may have {_title(name)}: {advice}")
+        if name not in confirmed:
+            check_none_silent(_allowed(units[name], silent, homes), _title(name))
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
     return {name: homes[name] for name in ordered if name in homes}
 
 
+def check_none_silent(silent: Sequence[Host], data: str) -> None:
+    """Raise ApiError if there are any `silent` hosts: ones that have not said whether they have the described data."""
+    if silent:
+        raise ApiError(
+            "Conflict",
+            f"no answer from {_names(silent)}, which may have {data}: try again when it is back; to start without any"
+            f" data that is there, run `node host deactivate {silent[0].name}` first, or {_PIN}",
+        )
+
+
 async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -> tuple[dict[str, set[int]], set[str]]:
     """Return the host ids of each volume and folder that the environment's containers have, or have left on `hosts`.
 
-    The second value has the names whose home is confirmed, because an existing unit was placed by that data. Any other
-    home may be an empty volume that a global service has created, or the record of data that is gone.
+    The second value has the confirmed names: those of an existing unit that follows its data, for which the hosts were
+    asked before. Any other home may be an empty volume that a global service has created, or data that is gone.
     """
     homes: dict[str, set[int]] = {}
     confirmed, everywhere = set[str](), set[str]()
@@ -163,9 +173,18 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
         if row.removed is None and row.host_id is not None:
             for name in local_data(row.launch):
                 note(name, row.host_id, call.state.services.get(row.service_id or 0, row))
+    async for service in with_checkpoints(call.index.owned("services", environment_id)):
+        confirmed.update(_data_followed_by(service))
     # The data of a global service keeps no other container on its hosts.
     all_ids = {host.id for host in hosts}
     return homes | dict.fromkeys(everywhere - confirmed, all_ids), confirmed
+
+
+def _data_followed_by(service: Service) -> list[str]:
+    """Return the volumes and folders that decide the host of a service, whether or not it has used them yet."""
+    launches = launches_of(service.launch, service.sidekicks)
+    follows = service.removed is None and _follows_data(launches)
+    return [name for each in launches for name in local_data(each)] if follows else []
 
 
 def _check_no_better_copy(name: str, unit: _Unit, candidates: Sequence[Host], copies: Sequence[_Copy]) -> None:
@@ -180,7 +199,7 @@ def _check_no_better_copy(name: str, unit: _Unit, candidates: Sequence[Host], co
         raise ApiError(
             "Conflict",
             f"{_title(name)} has data on {_names(outside)}, but the cluster would also use a copy on {_names(others)},"
-            f" which may be empty: {_PIN}, or remove that copy with `node volume rm`",
+            f" which may be empty: see `node volume ls`, find out which one is current, and {_PIN}",
         )
 
 

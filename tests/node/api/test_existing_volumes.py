@@ -99,6 +99,15 @@ async def test_silent_host_refuses_the_request_until_it_is_left_out(is_down: boo
     assert site.placed_on() == [3]
 
 
+@pytest.mark.parametrize(("labels", "scale", "status"), [({}, 0, 201), ({}, 1, 201), (GLOBAL, 1, 409)])
+async def test_silent_host_does_not_matter_for_data_that_a_service_follows_already(
+    labels: dict[str, str], scale: int, status: int
+) -> None:
+    site = Site(state=after(with_service(with_stack(grown(3)), scale=scale, launch=having("db", labels=labels))))
+    del site.engines[node_id(3)]
+    assert (await site.create()).status == status
+
+
 @pytest.mark.parametrize("scale", [0, 1])
 async def test_copy_of_a_volume_with_a_home_never_becomes_a_second_home(scale: int) -> None:
     state = after(with_service(with_stack(grown(3)), scale=1, launch=having("db")), c.UpdateService(id=1, scale=scale))
