@@ -2,21 +2,24 @@
 
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
-project over safely. Hosts that do not answer are passed over here, and refuse any service that declares new data.
+project over safely. A host that does not answer matters here only for a common database, whose image has a volume.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from node import commands as c
 from node.api.calls.call import Call
+from node.api.existing_volumes import check_none_silent
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import Host, ServiceConfig, State
+from node.model import Host, LaunchConfig, ServiceConfig, State
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.volumes import comparable_name, is_folder, local_data
+from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data
+from node.state.rules.affinity import allows_host
 from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.rules.single_writer import database_kind
 from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
@@ -30,26 +33,32 @@ class _Creation(NamedTuple):
 
     environment_id: int
     stack: str
-    services: frozenset[str] | None
-    """The comparable names of the new services and their sidekicks; None if the whole stack is new."""
+    services: Sequence[ServiceConfig]
+    is_new_stack: bool = False
 
 
 async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_privileged: bool) -> None:
     """Raise ApiError if Docker Compose has a container with data for a stack or service that `command` creates.
 
-    A stopped container does not count if the cluster has all its data on that host, as after an adoption. Only a caller
-    who `is_privileged` is told the container's host and data.
+    A running container of the project always counts, since its service may have been renamed. A stopped one does not
+    if the cluster has taken over all its data. Only a caller who `is_privileged` is told the container's host and data.
     """
     if call.query.get(IGNORE_COMPOSE) == "true" or call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
     if (new := _creation_in(call.state, command)) is None:
         return
-    hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None and host.up]
-    replies = await call.node.volumes.find_compose_containers(hosts, new.stack)
+    hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
+    replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
+    silent = [host for host in hosts if host.state == "active" and host.id not in replies]
+    async for service in with_checkpoints(each for each in new.services if _has_undeclared_data(each.launch)):
+        allowed = [host for host in silent if allows_host(service.launch.labels, host.rule_labels)]
+        check_none_silent(allowed, f"data of {service.name} from Docker Compose")
+    sidekicks = [each.name for service in new.services for each in service.sidekicks]
+    names = set(map(comparable_name, (*(each.name for each in new.services), *sidekicks)))
     found = ((host, each) for host in hosts for each in replies.get(host.id, ()))
     async for host, each in with_checkpoints(found):
-        is_replaced = new.services is None or comparable_name(each.service) in new.services
-        if is_replaced and (each.is_running or not set(_data_on(call, host)).issuperset(each.data)):
+        is_replaced = new.is_new_stack or comparable_name(each.service) in names
+        if each.is_running or (is_replaced and not set(_data_on(call, host)).issuperset(each.data)):
             raise ApiError("Conflict", _describe(host, each) if is_privileged else _describe_briefly(new.stack))
 
 
@@ -57,25 +66,26 @@ def _creation_in(state: State, command: c.AnyCommand) -> _Creation | None:
     """Return the stack, or the services from compose files, that a command creates; None if there are none."""
     match command:
         case c.CreateStack():
-            return _Creation(command.environment_id, command.name, None)
+            return _Creation(command.environment_id, command.name, command.services, is_new_stack=True)
         case c.CreateService() if HASH in command.launch.labels and (stack := state.stacks.get(command.stack_id)):
-            return _Creation(stack.environment_id, stack.name, frozenset(_names_of(command)))
-        case c.UpgradeStack() if stack := state.stacks.get(command.id):
-            names = frozenset(name for each in command.services for name in _names_of(each))
-            return _Creation(stack.environment_id, stack.name, names) if names else None
+            return _Creation(stack.environment_id, stack.name, [command])
+        case c.UpgradeStack() if command.services and (stack := state.stacks.get(command.id)):
+            return _Creation(stack.environment_id, stack.name, command.services)
         case c.DeployRelease() if command.upgrade is not None:
             return _creation_in(state, command.upgrade)
         case _:
             return None
 
 
-def _names_of(service: ServiceConfig) -> Iterator[str]:
-    return map(comparable_name, (service.name, *(each.name for each in service.sidekicks)))
+def _has_undeclared_data(launch: LaunchConfig) -> bool:
+    """Whether a container is a common database that keeps its data in its image's anonymous volume."""
+    return database_kind(launch.image) is not None and not (may_lose_data(launch) or local_data(launch))
 
 
 def _data_on(call: Call, host: Host) -> Iterator[str]:
     """Yield the volumes and folders of a host that the cluster uses, or has used."""
     yield from (name for name, _ in host.volumes)
+    yield from host.outdated_volumes
     yield from (name for row in call.index.containers_of_host.get(host.id, ()) for name in local_data(row.launch))
 
 
@@ -84,8 +94,8 @@ def _describe(host: Host, container: ComposeContainer) -> str:
     here = f" --here` in its folder on {host.name}" if any(map(is_folder, container.data)) else "`"
     return (
         f"Docker Compose has {container.name} on {host.name}, with data in {', '.join(titles[:MAX_NAMED])}: take the"
-        f" project over with `node compose up -d --adopt{here}, or use another name; `node compose up --abandon-data`"
-        " goes on anyway"
+        f" project over with `node compose up -d --adopt{here}, or use another name; to go on without that data, add"
+        " --abandon-data, or remove the project's containers"
     )
 
 

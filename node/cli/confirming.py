@@ -18,7 +18,7 @@ from node.cli.session import ApiSession
 F = TypeVar("F", bound=Callable[..., Any])
 
 abandon_option = click.option(
-    "--abandon-data", is_flag=True, help="Upgrade even if the new containers lack data that the old ones write to."
+    "--abandon-data", is_flag=True, help="Go on even if the new containers lack data that the old ones write to."
 )
 
 

@@ -164,7 +164,10 @@ def _check_volume_homes(session: ApiSession, containers: Sequence[Adoptable]) ->
         is_placed_there = host_of(config) == host["name"].lower() or is_global(config.launch.labels)
         for name in sorted(used & mounted):
             if (name, host["id"]) not in homes and (not is_placed_there or name in dict(homes)):
-                try_ = f"`node compose rm`, `node volume rm` any other {name}, and run this with --on {host['name']}"
+                try_ = (
+                    f"if the stack has taken over before, leave --adopt out; if its own {name} holds nothing of value,"
+                    f" remove that with `node compose rm` and `node volume rm`, and run this with --on {host['name']}"
+                )
                 raise CliError(f"the cluster would not use the volume {name} of {each.title}", try_=try_)
 
 

@@ -66,3 +66,16 @@ async def test_caller_without_privileges_is_refused_and_learns_no_host_or_path(r
     site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
     refused = await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})
     assert (refused.status, "ann" in str(refused.body), "h3" in str(refused.body)) == (409, False, False)
+
+
+async def test_running_container_refuses_a_service_of_another_name() -> None:
+    site = site_with(replace(ANONYMOUS, service="renamed", is_running=True), "my-shop")
+    assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 409
+
+
+@pytest.mark.parametrize(("image", "status"), [("postgres", 409), ("nginx", 201)])
+async def test_silent_host_refuses_only_a_database(image: str, status: int) -> None:
+    site = Site()
+    del site.engines[node_id(3)]
+    body = {"name": "new", "dockerCompose": FILE.replace("postgres", image)}
+    assert (await site.client.post(f"{PROJECT}/environments", body)).status == status
