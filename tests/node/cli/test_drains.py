@@ -10,7 +10,7 @@ from node.cli.commands.drains import drain_of, wait_for_drains
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import NamedRow
 from node.cli.session import ApiSession
-from node.state.rules.affinity import pinned_to
+from node.state.rules.affinity import HOST_LABEL, pinned_to
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -53,8 +53,9 @@ def test_drain_with_data_fails_if_a_container_is_left_that_not_every_host_has(ty
         ["container create box nginx --host h2 -v {}:/db", "container stop box"],
         ["service create shop/db nginx {pin} -v {}:/db", "service stop shop/db"],
         ["service create shop/db nginx {pin} -v {}:/db", "service scale shop/db=0"],
+        ["host label h2 disk=ssd", "service create shop/db nginx {rule} -v {}:/db", "service scale shop/db=0"],
     ],
-    ids=["stopped container", "stopped service", "scale 0"],
+    ids=["stopped container", "stopped service", "scale 0", "scale 0 with a rule"],
 )
 def test_drain_with_data_fails_if_data_stays_that_nothing_runs_on(
     typed: Typed, commands: list[str], source: str
@@ -63,7 +64,7 @@ def test_drain_with_data_fails_if_data_stays_that_nothing_runs_on(
     typed("service", "create", "shop/agent", "nginx", "--create-stack", *everywhere)
     pin = "--label " + "=".join(*pinned_to("h2", {}).items())
     for each in commands:
-        assert typed(*each.format(source, pin=pin).split()).code == 0
+        assert typed(*each.format(source, pin=pin, rule=f"--label {HOST_LABEL}=disk=ssd").split()).code == 0
     left = typed("host", "drain", "h2", "--with-data", "--yes")
     assert (left.code, "h2 is not empty: some of its data" in left.err, f"{source}: " in left.err) == (1, True, True)
     assert typed("host", "drain", "h3", "--with-data", "--yes").out == "drained h3\n"

@@ -20,6 +20,8 @@ from node.state.resources.migration_groups import (
     migration_groups_on,
     replaced_units,
 )
+from node.state.rules.affinity import allows_host
+from node.state.units import launches_of
 
 
 def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:
@@ -34,6 +36,11 @@ def check_arrival(state: State, source: Host, target: Host, group: MigrationGrou
     This is a generator that yields to let other tasks run; the caller must exhaust it.
     """
     check_movable(group, state.services, state.settings)
+    for service in (state.services[each] for each in group.service_ids):  # Also those that have no container now.
+        launches = launches_of(service.launch, service.sidekicks)
+        if not all(allows_host(each.labels, target.rule_labels) for each in launches):
+            message = f"{service.name} would not start on {target.name}: its host rules exclude that host"
+            raise RefusedError("Conflict", message, "hostId")
     units = replaced_units(group)
     allocations, moving = Allocations((), with_neighbours=True), {row.id for row in group.rows}
     for row in state.containers.values():
