@@ -488,7 +488,8 @@ class Engine(Protocol):
     async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
         """Return a running foreign container that writes to one of the volumes or folders `names`, or None.
 
-        A container of the kind of `database` counts also if it reaches that data by another path.
+        A database server also counts if its data directory is that data under another path, or if it is of the kind
+        `database` and its data directory lies within that data.
         """
 
     async def measure_volumes(self) -> Mapping[str, int]:

@@ -18,8 +18,8 @@ from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data
 from node.state.rules.affinity import allows_host
+from node.state.rules.databases import database_kind
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.rules.single_writer import database_kind
 from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"

@@ -15,8 +15,8 @@ import docker.errors
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import on_host
 from node.ports import ComposeContainer, ForeignWriter
-from node.state.resources.volumes import MAX_TRACKED_MOUNTS, is_folder, overlap, read_mounts
-from node.state.rules.single_writer import database_kind
+from node.state.resources.volumes import MAX_TRACKED_MOUNTS, is_folder, is_within, read_mounts
+from node.state.rules.databases import database_kind, find_data_directory, server_in
 
 _COMPOSE = "com.docker.compose."
 """The prefix of the labels that Docker Compose gives its containers."""
@@ -41,19 +41,24 @@ def find_foreign_writer(
 ) -> ForeignWriter | None:
     """Return a running foreign container that writes to one of the volumes or folders `names`, or None.
 
-    A container whose `database_kind` is `database` also counts if it reaches the data another way: through a folder
-    above or below it, a symlink, or a volume that is bound to a folder. Other containers with such a mount, such as
-    backup tools, do not count, and their paths are never resolved, which could hang on a network share. `host_root` is
-    where this process sees the host's files.
+    A database server also counts if its data directory is one of `names` under another path, through a symlink or a
+    volume that is bound to a folder; or if it is of the kind `database`, and its data directory lies within one of
+    them. The paths of other containers are never resolved, which could hang on a network share. `host_root` is where
+    this process sees the host's files.
     """
     for row in client.containers():
-        theirs = [source for source, _ in _written_by(row)]
-        if not theirs or (row.get("Labels") or {}).get(OWNER_LABEL) == cluster_id:
+        mounts = {target: source for source, target in _written_by(row)}
+        if not mounts or (row.get("Labels") or {}).get(OWNER_LABEL) == cluster_id:
             continue
-        common = [name for name in names if name in theirs]
-        if not common and database and database == database_kind(_image_of(client, row)):
-            places = [_real_path(client, each, host_root) for each in theirs]
-            common = [name for name in names if any(overlap(_real_path(client, name, host_root), p) for p in places)]
+        common = [name for name in names if name in mounts.values()]
+        kind = server_in(row.get("Command") or "") or database_kind(row["Image"])
+        if not common and kind and (found := _data_directory(client, row["Id"], kind, mounts)):
+            mounted = _real_path(client, found[0], host_root)
+            directory = mounted + found[1]
+            for name in names:
+                path = _real_path(client, name, host_root)
+                if path in (mounted, directory) or (kind == database and is_within(directory, [path])):
+                    common.append(name)
         if common:
             return ForeignWriter(_name_of(row), common[0])
     return None
@@ -71,11 +76,16 @@ def _written_by(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
                 yield source, each["Destination"]
 
 
-def _image_of(client: docker.APIClient, row: Mapping[str, Any]) -> str:
-    """Return the name of a container's image. Docker's list has only the id once the tag has moved to a newer image."""
-    with suppress(docker.errors.NotFound):
-        return str(client.inspect_container(row["Id"])["Config"]["Image"])
-    return ""
+def _data_directory(
+    client: docker.APIClient, external_id: str, kind: str, mounts: Mapping[str, str]
+) -> tuple[str, str] | None:
+    """Return what `find_data_directory` does for a database server; None if it is gone."""
+    try:
+        found = client.inspect_container(external_id)
+    except docker.errors.NotFound:
+        return None
+    variables = dict(each.partition("=")[::2] for each in found["Config"].get("Env") or ())
+    return find_data_directory(kind, " ".join((found["Path"], *(found["Args"] or ()))), variables, mounts)
 
 
 def _real_path(client: docker.APIClient, name: str, host_root: Path) -> str:

@@ -191,8 +191,9 @@ def test_database_waits_for_a_server_that_reaches_its_folder_another_way(
     folder, options = f"/var/lib/{name}", "-e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
     shell(cluster, "h2", f"mkdir -p {folder}/data; ln -s data {folder}/alias")
     shell(cluster, "h2", f"docker volume create {name} -o type=none -o o=bind -o device={folder}/data")
-    shell(cluster, "h2", f"docker run -d --name {name} {options} {mount} {IMAGE}")
+    shell(cluster, "h2", f"docker tag {IMAGE} built; docker run -d --name {name} {options} {mount} built")
     shell(cluster, "h2", f"docker run -d --name {name}-backup -v {folder}:/all busybox sleep 999")
+    shell(cluster, "h2", f"docker run -d --name {name}-other {options} -v {folder}:/dumps {IMAGE}")
     shell(cluster, "h2", f"until docker exec {name} pg_isready -h 127.0.0.1 -q; do sleep 1; done")
     create = f"node service create {name}/db {IMAGE} --create-stack {options} -v {folder}/data:/var/lib/postgresql/data"
     waiting = shell(cluster, "h1", f"{create} --wait-timeout 10", check=False)
@@ -200,6 +201,7 @@ def test_database_waits_for_a_server_that_reaches_its_folder_another_way(
     shell(cluster, "h2", f"docker stop {name}")
     shell(cluster, "h2", f"until docker exec r-{name}_db_1 pg_isready -h 127.0.0.1 -q; do sleep 1; done")
     cluster.node("h1", "stack", "rm", name, "--yes")
+    shell(cluster, "h2", f"docker rm -f {name}-backup {name}-other")
 
 
 def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster) -> None:

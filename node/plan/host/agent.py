@@ -57,8 +57,9 @@ from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
 from node.state.resources.volumes import sources_of
+from node.state.rules.databases import database_kind
 from node.state.rules.privileges import PULL_LABEL
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, database_kind
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 from node.state.tables.drains import with_effective_desired
 from node.state.units import unit_dependencies
 

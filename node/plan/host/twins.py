@@ -8,8 +8,7 @@ Exclusion Problem", part II): a container starts only if the state shows `awaits
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from posixpath import normpath
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from node.model import Container, LaunchConfig, State
@@ -25,36 +24,18 @@ from node.state.resources.volumes import (
     shared_folders,
     sources_of,
 )
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume, database_kind
+from node.state.rules.databases import MAX_COMMAND_CHARS, database_kind, find_data_directory, programs_in, server_in
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
-MAX_COMMAND_CHARS = 2048
-"""How much of a command is searched for a database server."""
 _SAME_PROGRAM = "runs the same program on"
-_SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
 _NO_SERVER = re.compile(
     r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
     r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
     r"|set|:|true|done|fi|sleep|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
 )
 """The clients and utilities in a database's image that are known not to start its server."""
-_DEFAULT_FOLDERS = {
-    "postgres": "/var/lib/postgresql/data",
-    "mysql": "/var/lib/mysql",
-    "redis": "/data",
-    "mongo": "/data/db",
-}
-_OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
-"""Where other images than those with the _DEFAULT_FOLDERS keep their data."""
-_FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
-_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
-_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec|while|until|do|if|then|else) ")
-_NESTED = re.compile(r"(?:\$\(|`| -exec(?:dir)? )\s*([^\s)`]*)")
-"""Finds the programs of command substitutions, and those that `find` runs."""
-_CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
-_NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
-"""Mount points that are never a server's data directory."""
 
 
 class TwinWait(NamedTuple):
@@ -135,14 +116,11 @@ class Twins:
     def _data_directory(self, row: Container, kind: str) -> dict[object, str]:
         """Return location → name of its volume or folder for a server's data directory; empty if it is not mounted."""
         launch = row.launch
-        command = " ".join(("", *(launch.entry_point or ()), *(launch.command or ())))[:MAX_COMMAND_CHARS]
-        option = _FOLDER_OPTION.search(command)
-        folder = option[1] if option else launch.environment.get("PGDATA") or _DEFAULT_FOLDERS[kind]
-        mounts = {normpath(target): name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
-        target = max((each for each in mounts if is_within(folder, [each])), key=len, default="")
-        rest = normpath(folder).removeprefix(target) if target else ""
-        if (name := mounts.get(target or _likely_data_mount(mounts, command))) is None:
+        command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+        mounts = {target: name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
+        if (found := find_data_directory(kind, command, launch.environment, mounts)) is None:
             return {}
+        name, rest = found
         return {self._location(row, name + rest) if is_folder(name) else (self._location(row, name), rest): name}
 
     def _database_of(self, row: Container) -> str | None:
@@ -152,10 +130,10 @@ class Twins:
             return None
         there = self._known.get(row.uuid)
         command = there.command if there and there.command else " ".join(given)
-        if not (program := next((each for each in _programs(command) if each in _SERVERS), "")):
-            may_serve = not given or given[0].startswith("-") or _runs_unknown_program(row.launch)
-            program = row.launch.image if may_serve else ""
-        return database_kind(program)
+        if kind := server_in(command):
+            return kind
+        may_serve = not given or given[0].startswith("-") or _runs_unknown_program(row.launch)
+        return database_kind(row.launch.image) if may_serve else None
 
     def _may_start_unseen(self, other: Container) -> bool:
         """Whether a container on another host may have started without the state knowing it yet."""
@@ -206,30 +184,12 @@ def _describe_conflict(row: Container, other: Container, name: str) -> str:
     return f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: {advice}"
 
 
-def _programs(command: str) -> Iterator[str]:
-    """Yield the name of the program of a command line, or those of its `sh -c` script.
-
-    An entrypoint script counts only if it is given no program to run.
-    """
-    script = _SHELL.split(command[:MAX_COMMAND_CHARS], maxsplit=1)[-1]
-    for line in re.split(r"[;|\n]|(?<!>)&", " ; ".join((script, *_NESTED.findall(script)))):
-        if words := [word for word in _PREFIX.sub("", line).split() if "=" not in word]:
-            yield next((word for word in words if "entry" not in word), words[0]).rpartition("/")[2]
-
-
 def _runs_unknown_program(launch: LaunchConfig) -> bool:
     """Whether a container has a command, such as a script, that may start the server of its image."""
     command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
     if not command or "--sentinel" in command:
         return False
-    return len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, _programs(command)))
-
-
-def _likely_data_mount(targets: Collection[str], command: str) -> str:
-    """Return where a server keeps its data if its image or a config file decides that; empty if that is unclear."""
-    config = _CONFIG_FILE.search(command)
-    possible = [each for each in targets if config and not (is_within(each, _NO_DATA) or is_within(config[1], [each]))]
-    return next(filter(_OTHER_FOLDERS.fullmatch, targets), possible[0] if len(possible) == 1 else "")
+    return len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, programs_in(command)))
 
 
 def _has_yielded(row: Container) -> bool:

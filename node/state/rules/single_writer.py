@@ -4,13 +4,11 @@ Two database servers on one data directory both report success, and overwrite ea
 not help, because each server is process 1 of its own container.
 """
 
-import re
 from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, State
-from node.model.images import split_image
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, path_of
 from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
 from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
@@ -26,19 +24,6 @@ _ADVICE = (
     f"if the program supports that, upgrade the service with the label {VOLUMES_LABEL}={SHARED};"
     f" with {VOLUMES_LABEL}={PER_HOST} each container gets its own host, and its own data if that is local"
 )
-_DATABASES = {
-    "postgres": re.compile(r"postgres(ql)?|postgis|pgvector|timescaledb(-ha)?"),
-    "mysql": re.compile(r"mysqld?|mariadbd?"),
-    "redis": re.compile(r"(redis|valkey|keydb)(-stack)?(-server)?"),
-    "mongo": re.compile(r"mongo(d|db)?"),
-}
-"""The names of the images and programs of common databases, whose role no tag, variable or option changes."""
-
-
-def database_kind(name: str) -> str | None:
-    """Return the kind of database, such as `postgres`, of the image or program `name`; None if it is no common one."""
-    base = split_image(name)[0].rpartition("/")[2]
-    return next((kind for kind, names in _DATABASES.items() if names.fullmatch(base)), None)
 
 
 def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:

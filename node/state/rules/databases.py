@@ -1,0 +1,83 @@
+"""Recognises common database servers and their data directories from a container's image, command and mounts. Pure.
+
+The rules against a second server on the same data rest on this, for the cluster's containers and for foreign ones.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from posixpath import normpath
+
+from node.model.images import split_image
+from node.state.resources.volumes import is_within
+
+MAX_COMMAND_CHARS = 2048
+"""How much of a command is searched for a database server."""
+_DATABASES = {
+    "postgres": re.compile(r"postgres(ql)?|postgis|pgvector|timescaledb(-ha)?"),
+    "mysql": re.compile(r"mysqld?|mariadbd?"),
+    "redis": re.compile(r"(redis|valkey|keydb)(-stack)?(-server)?"),
+    "mongo": re.compile(r"mongo(d|db)?"),
+}
+"""The names of the images and programs of common databases, whose role no tag, variable or option changes."""
+_SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
+_DEFAULT_FOLDERS = {
+    "postgres": "/var/lib/postgresql/data",
+    "mysql": "/var/lib/mysql",
+    "redis": "/data",
+    "mongo": "/data/db",
+}
+_OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
+"""Where other images than those with the _DEFAULT_FOLDERS keep their data."""
+_FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
+_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
+_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec|while|until|do|if|then|else) ")
+_NESTED = re.compile(r"(?:\$\(|`| -exec(?:dir)? )\s*([^\s)`]*)")
+"""Finds the programs of command substitutions, and those that `find` runs."""
+_CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
+_NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
+"""Mount points that are never a server's data directory."""
+
+
+def database_kind(name: str) -> str | None:
+    """Return the kind of database, such as `postgres`, of the image or program `name`; None if it is no common one."""
+    base = split_image(name)[0].rpartition("/")[2]
+    return next((kind for kind, names in _DATABASES.items() if names.fullmatch(base)), None)
+
+
+def server_in(command: str) -> str | None:
+    """Return the kind of database whose server a command line starts, or None."""
+    return next((database_kind(each) for each in programs_in(command) if each in _SERVERS), None)
+
+
+def find_data_directory(
+    kind: str, command: str, variables: Mapping[str, str], mounts: Mapping[str, str]
+) -> tuple[str, str] | None:
+    """Return the volume or folder with a server's data directory, and the path within it; None if that is not mounted.
+
+    The path is empty or starts with a slash. `mounts` has the source of each writable mount by its normalised target.
+    """
+    command = f" {command}"[:MAX_COMMAND_CHARS]
+    option = _FOLDER_OPTION.search(command)
+    folder = option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
+    target = max((each for each in mounts if is_within(folder, [each])), key=len, default="")
+    rest = normpath(folder).removeprefix(target) if target else ""
+    name = mounts.get(target or _likely_data_mount(mounts, command))
+    return None if name is None else (name, rest)
+
+
+def programs_in(command: str) -> Iterator[str]:
+    """Yield the name of the program of a command line, or those of its `sh -c` script.
+
+    An entrypoint script counts only if it is given no program to run.
+    """
+    script = _SHELL.split(command[:MAX_COMMAND_CHARS], maxsplit=1)[-1]
+    for line in re.split(r"[;|\n]|(?<!>)&", " ; ".join((script, *_NESTED.findall(script)))):
+        if words := [word for word in _PREFIX.sub("", line).split() if "=" not in word]:
+            yield next((word for word in words if "entry" not in word), words[0]).rpartition("/")[2]
+
+
+def _likely_data_mount(targets: Collection[str], command: str) -> str:
+    """Return where a server keeps its data if its image or a config file decides that; empty if that is unclear."""
+    config = _CONFIG_FILE.search(command)
+    possible = [each for each in targets if config and not (is_within(each, _NO_DATA) or is_within(config[1], [each]))]
+    return next(filter(_OTHER_FOLDERS.fullmatch, targets), possible[0] if len(possible) == 1 else "")
