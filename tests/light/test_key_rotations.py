@@ -7,9 +7,12 @@ from contextlib import suppress
 from threading import Event
 from typing import Any
 
+import msgspec
 import pytest
 from cryptography import x509
 
+from node.model import KeyRotation
+from node.store.files import read_checked
 from node.store.identity import DataFolder
 from scripts.lightlib.cluster import CLUSTER, LightCluster, LightNode, Ran, eventually, run_node
 from tests.light.conftest import says
@@ -132,6 +135,8 @@ def test_cluster_whose_addresses_have_all_changed_finds_itself_by_one_of_them(
     if has_missed_a_rotation:
         turn_off(light, third, first)
         rotate(first, "gossip")
+        saved = msgspec.msgpack.decode(read_checked(DataFolder(first.data).rotation_file), type=KeyRotation)
+        assert len(saved.copies) == 3, "after kill -9, only this file may have the key for the third host"
     for node in light.nodes:
         if node.is_running():
             light.kill(node)

@@ -114,7 +114,8 @@ class KeyRotator:
     async def _save(self) -> None:
         latest, path = self.keys.latest, self.identity.folder.rotation_file
         if (latest.box, latest.step) != self._saved and (latest.number or path.exists()):
-            content = self._encode_for(self.identity.current.node)
+            # With the copies of all hosts: after a crash, the file may be ahead of the state until there is a leader.
+            content = msgspec.msgpack.encode(msgspec.structs.replace(latest, confirmed=()))
             with suppress(OSError):  # Then the next start gossips only when it has read its log.
                 await self.identity.offload(write_checked, path, content)
         self._saved = latest.box, latest.step
