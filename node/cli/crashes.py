@@ -95,7 +95,12 @@ class CrashWatch:
     restarts: Counter[str] = field(default_factory=Counter)
     """The number of observed restarts of each container; a service restart adds one to each."""
     crashed: Json | None = None
-    """A container that had exited at the last poll, or had restarted since the poll before."""
+    """A container that had exited at the last poll, or had restarted since the poll before.
+
+    For a container in a crash loop, this is the last row that had an exit code.
+    """
+    exited: dict[str, Json] = field(default_factory=dict)
+    """The last row of each container in which it had exited, by id."""
 
     errors_since: dict[str, float] = field(default_factory=dict)
     """Since when each container that its host cannot create or start has been failing, by id."""
@@ -113,7 +118,10 @@ class CrashWatch:
         self.restarts.update(str(row.get("id")) for row in again)
         for row in crashed:
             self.ended_at.setdefault(str(row.get("id")), now)
+        self.exited |= {str(row.get("id")): row for row in rows if has_exited_unexpectedly(row)}
         self.crashed = next(iter(sorted(crashed, key=lambda row: not self._has_failed(row, now))), None)
+        if self.crashed is not None and self.restarts[key := str(self.crashed.get("id"))] >= MAX_RESTARTS:
+            self.crashed = self.exited.get(key, self.crashed)
         if crashed or any(count > before.get(each, 0) for each, count in starts.items()):
             self.changed_at = now
         self.starts = starts

@@ -257,6 +257,14 @@ def test_end_of_a_job_or_by_request_is_no_crash(state: str, code: int | None, en
     assert has_exited_unexpectedly({"state": state, **({} if code is None else exited(code))}) == ended
 
 
+def test_crash_loop_has_its_exit_code_even_if_the_container_runs_at_the_last_poll() -> None:
+    watch, row = CrashWatch(is_new=True), {"id": "1i1", "name": "box"}
+    watch.note([row | {"state": "starting", "startCount": 1, **exited(3)}], 0.0)
+    for starts in (2, 3, 4):
+        watch.note([row | {"state": "running", "startCount": starts}], starts / 10)
+    assert (watch.has_crashed(0.4), describe_exit(watch.crashed or {})) == (True, "box exited with code 3")
+
+
 def test_end_for_lack_of_memory_is_named() -> None:
     row = {"name": "box", "state": "starting", "startCount": 2, "exitCause": "out-of-memory", "exitCode": 137}
     assert describe_exit(row) == "box exited with code 137: out of memory, after 2 starts"
