@@ -1,4 +1,4 @@
-"""Refuses a new stack or service while Docker Compose has a project of the same name with data on one of the hosts.
+"""Refuses new services from compose files while Docker Compose has a project of their stack's name with data.
 
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
@@ -13,7 +13,7 @@ from node.api.calls.call import Call
 from node.api.existing_volumes import check_none_silent
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import Host, LaunchConfig, ServiceConfig, State
+from node.model import Host, LaunchConfig, ServiceConfig, Stack
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data
@@ -34,18 +34,19 @@ class _Creation(NamedTuple):
     environment_id: int
     stack: str
     services: Sequence[ServiceConfig]
-    is_new_stack: bool = False
+    are_first: bool
+    """Whether the stack has no services yet.  Then all containers of the project count, so that none is created."""
 
 
 async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_privileged: bool) -> None:
-    """Raise ApiError if Docker Compose has a container with data for a stack or service that `command` creates.
+    """Raise ApiError if Docker Compose has a container with data for a service that `command` creates.
 
     A running container of the project always counts, since its service may have been renamed. A stopped one does not
     if the cluster has taken over all its data. Only a caller who `is_privileged` is told the container's host and data.
     """
     if call.query.get(IGNORE_COMPOSE) == "true" or call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
-    if (new := _creation_in(call.state, command)) is None:
+    if (new := _creation_in(call, command)) is None:
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
@@ -57,24 +58,29 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     names = set(map(comparable_name, (*(each.name for each in new.services), *sidekicks)))
     found = ((host, each) for host in hosts for each in replies.get(host.id, ()))
     async for host, each in with_checkpoints(found):
-        is_replaced = new.is_new_stack or comparable_name(each.service) in names
+        is_replaced = new.are_first or comparable_name(each.service) in names
         if each.is_running or (is_replaced and not set(_data_on(call, host)).issuperset(each.data)):
             raise ApiError("Conflict", _describe(host, each) if is_privileged else _describe_briefly(new.stack))
 
 
-def _creation_in(state: State, command: c.AnyCommand) -> _Creation | None:
-    """Return the stack, or the services from compose files, that a command creates; None if there are none."""
+def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
+    """Return the services that a command creates from compose files; None if there are none."""
     match command:
-        case c.CreateStack():
-            return _Creation(command.environment_id, command.name, command.services, is_new_stack=True)
-        case c.CreateService() if HASH in command.launch.labels and (stack := state.stacks.get(command.stack_id)):
-            return _Creation(stack.environment_id, stack.name, [command])
-        case c.UpgradeStack() if command.services and (stack := state.stacks.get(command.id)):
-            return _Creation(stack.environment_id, stack.name, command.services)
+        case c.CreateStack() if command.services:
+            return _Creation(command.environment_id, command.name, command.services, are_first=True)
+        case c.CreateService() if HASH in command.launch.labels and (stack := call.state.stacks.get(command.stack_id)):
+            return _addition_to(call, stack, [command])
+        case c.UpgradeStack() if command.services and (stack := call.state.stacks.get(command.id)):
+            return _addition_to(call, stack, command.services)
         case c.DeployRelease() if command.upgrade is not None:
-            return _creation_in(state, command.upgrade)
+            return _creation_in(call, command.upgrade)
         case _:
             return None
+
+
+def _addition_to(call: Call, stack: Stack, services: Sequence[ServiceConfig]) -> _Creation:
+    are_first = all(each.removed is not None for each in call.index.services_of_stack.get(stack.id, ()))
+    return _Creation(stack.environment_id, stack.name, services, are_first)
 
 
 def _has_undeclared_data(launch: LaunchConfig) -> bool:

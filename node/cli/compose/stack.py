@@ -7,7 +7,7 @@ launch config holds the settings of a container. Sidekicks are extra containers 
 import base64
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -56,7 +56,7 @@ class RemoteStack:
         self.services: dict[str, Json] = {}
         """The cached rows of the stack's services, by lower-case name."""
         self.ignores_compose = False
-        """Whether the stack and its services are created even if Docker Compose has the same project with data."""
+        """Whether services are created even if Docker Compose has the same project with data."""
         self._steps: list[Json] | None = None
         self.refresh()
 
@@ -221,10 +221,9 @@ class RemoteStack:
         `isolated` applies to a new stack; with None, the cluster's setting decides.
         """
         config = service.config
-        post = partial(self.session.client.post, params={"ignoreCompose": "true"} if self.ignores_compose else None)
         if self.row is None:
             self._report.info(f"Creating stack {self.name}")
-            self.row = post(self.session.path("stack"), {"name": self.name, "isolated": isolated})
+            self.row = self.session.client.post(self.session.path("stack"), {"name": self.name, "isolated": isolated})
             check_isolated(self.row, isolated)
             if self.row.get("isolated"):
                 self._report.info(f"Stack {self.name} is isolated: other stacks need a link or a shared network")
@@ -236,7 +235,8 @@ class RemoteStack:
             body |= {"upgradePace": upgrade_strategy_body(service)} if service.strategy.default_pace else {}
         if config.launch != NO_LAUNCH:
             body |= launch_bodies(config)
-        self._cache_row(post(f"{self.session.scope}/{config.kind.lower()}s", body))
+        params = {"ignoreCompose": "true"} if self.ignores_compose else None
+        self._cache_row(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body, params=params))
 
     def _routing(self, service: ComposeService) -> Json:
         if format_options(service.config.domains):

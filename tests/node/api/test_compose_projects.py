@@ -15,6 +15,7 @@ ANONYMOUS = ComposeContainer(
     name="my_shop-my_db-1", project="my_shop", service="my_db", is_running=False, data={"a" * 64: "/var/lib/db"}
 )
 FILE = "services: {my_db: {image: postgres}}"
+STACK = {"name": "my-shop", "dockerCompose": FILE}
 SERVICE = {"name": "my-db", "environmentId": "1e1", "launchConfig": {"imageUuid": "docker:db", "labels": {HASH: "1"}}}
 
 
@@ -27,9 +28,9 @@ def site_with(container: ComposeContainer, stack: str = "other") -> Site:
 @pytest.mark.parametrize(
     ("stack", "path", "body"),
     [
-        ("other", "environments?", {"name": "my-shop"}),
         ("other", "environments?", {"name": "MyShop", "dockerCompose": FILE}),
         ("my-shop", "services?", SERVICE),
+        ("my-shop", "services?", SERVICE | {"name": "web"}),
         ("my-shop", "environments/1e1?action=upgrade&", {"dockerCompose": FILE}),
         ("my-shop", "environments/1e1?action=upgrade&", {"dockerCompose": FILE, "releaseKey": "a"}),
     ],
@@ -46,6 +47,7 @@ async def test_each_way_to_deploy_the_project_is_refused_until_the_caller_insist
 @pytest.mark.parametrize("change", [{"project": "blog"}, {"service": "cache"}, {"data": {}}])
 async def test_other_containers_and_those_without_data_refuse_nothing(change: dict[str, Any]) -> None:
     site = site_with(replace(ANONYMOUS, **change), "my-shop")
+    await site.create(dataVolumes=[])
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 201
 
 
@@ -55,7 +57,7 @@ async def test_stopped_container_whose_data_was_adopted_refuses_nothing(
 ) -> None:
     site = Site(state=done(grown(3), c.RecordVolumeHomes(name="db", host_ids=(home,))))
     site.engines[node_id(3)].compose_containers.append(replace(ANONYMOUS, is_running=is_running, data={"db": "/db"}))
-    assert (await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})).status == status
+    assert (await site.client.post(f"{PROJECT}/environments", STACK)).status == status
 
 
 @pytest.mark.parametrize("role", ["member", "restricted"])
@@ -64,12 +66,13 @@ async def test_caller_without_privileges_is_refused_and_learns_no_host_or_path(r
     site.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=False))
     key = (await site.client.post(f"{PROJECT}/apikeys", {"role": role})).body
     site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
-    refused = await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})
+    refused = await site.client.post(f"{PROJECT}/environments", STACK)
     assert (refused.status, "ann" in str(refused.body), "h3" in str(refused.body)) == (409, False, False)
 
 
 async def test_running_container_refuses_a_service_of_another_name() -> None:
     site = site_with(replace(ANONYMOUS, service="renamed", is_running=True), "my-shop")
+    await site.create(dataVolumes=[])
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 409
 
 
@@ -79,3 +82,8 @@ async def test_silent_host_refuses_only_a_database(image: str, status: int) -> N
     del site.engines[node_id(3)]
     body = {"name": "new", "dockerCompose": FILE.replace("postgres", image)}
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == status
+
+
+async def test_empty_stack_asks_no_host() -> None:
+    site = site_with(ANONYMOUS)
+    assert (await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})).status == 201
