@@ -26,7 +26,7 @@ _DEFAULT_FOLDERS = {
     "redis": "/data",
     "mongo": "/data/db",
 }
-_OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/\w+|/data|/bitnami/\w+(/data)?)/?")
+_OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/[A-Za-z0-9_]+|/data|/bitnami/[A-Za-z0-9_]+(/data)?)/?")
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
 _SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
