@@ -16,10 +16,11 @@ from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, ServiceConfig, Stack
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data
+from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data, sources_of
 from node.state.rules.affinity import allows_host
 from node.state.rules.databases import database_kind
 from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.units import launches_of
 from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
@@ -42,7 +43,8 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     """Raise ApiError if Docker Compose has a container with data for a service that `command` creates.
 
     A running container of the project always counts, since its service may have been renamed. A stopped one does not
-    if the cluster has taken over all its data. Only a caller who `is_privileged` is told the container's host and data.
+    if the cluster has taken over all its data, and its successor mounts that. Only a caller who `is_privileged` is told
+    the container's host and data.
     """
     if call.query.get(IGNORE_COMPOSE) == "true" or call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
@@ -56,10 +58,13 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
         check_none_silent(allowed, f"data of {service.name} from Docker Compose")
     sidekicks = [each.name for service in new.services for each in service.sidekicks]
     names = set(map(comparable_name, (*(each.name for each in new.services), *sidekicks)))
+    launches = (each for service in new.services for each in launches_of(service.launch, service.sidekicks))
+    mounted = {name async for each in with_checkpoints(launches) for name in sources_of(each)}
     found = ((host, each) for host in hosts for each in replies.get(host.id, ()))
     async for host, each in with_checkpoints(found):
-        is_replaced = new.are_first or comparable_name(each.service) in names
-        if each.is_running or (is_replaced and not set(_data_on(call, host)).issuperset(each.data)):
+        is_replaced = comparable_name(each.service) in names
+        is_unknown = (is_replaced or new.are_first) and not set(_data_on(call, host)).issuperset(each.data)
+        if each.is_running or is_unknown or (is_replaced and not mounted.issuperset(each.data)):
             raise ApiError("Conflict", _describe(host, each) if is_privileged else _describe_briefly(new.stack))
 
 

@@ -51,13 +51,18 @@ async def test_other_containers_and_those_without_data_refuse_nothing(change: di
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 201
 
 
-@pytest.mark.parametrize(("is_running", "home", "status"), [(False, 3, 201), (False, 2, 409), (True, 3, 409)])
-async def test_stopped_container_whose_data_was_adopted_refuses_nothing(
-    is_running: bool, home: int, status: int
+@pytest.mark.parametrize(
+    ("is_running", "home", "volume", "status"),
+    [(False, 3, "db", 201), (False, 2, "db", 409), (True, 3, "db", 409), (False, 3, "other", 409)],
+)
+async def test_stopped_container_refuses_nothing_if_its_service_gets_the_adopted_data(
+    is_running: bool, home: int, volume: str, status: int
 ) -> None:
     site = Site(state=done(grown(3), c.RecordVolumeHomes(name="db", host_ids=(home,))))
     site.engines[node_id(3)].compose_containers.append(replace(ANONYMOUS, is_running=is_running, data={"db": "/db"}))
-    assert (await site.client.post(f"{PROJECT}/environments", STACK)).status == status
+    file = "services: {my_db: {image: postgres, volumes: ['db:/db']}}\nvolumes: {db: {name: NAME}}"
+    body = STACK | {"dockerCompose": file.replace("NAME", volume)}
+    assert (await site.client.post(f"{PROJECT}/environments", body)).status == status
 
 
 @pytest.mark.parametrize("role", ["member", "restricted"])
