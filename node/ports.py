@@ -399,8 +399,8 @@ class Engine(Protocol):
     async def ping(self) -> None:
         """Return once the engine answers; if it hangs, this does not return."""
 
-    async def up_since(self) -> int:
-        """Return when the engine started, in milliseconds since the epoch, or 0 if that is unknown.
+    async def inherited_exits(self) -> Mapping[str, int]:
+        """Return the `finished` of each container that exited with 0 before the engine's latest start, by its id.
 
         Raises EngineError if the engine is shutting down, even if it still answers other calls.
         """

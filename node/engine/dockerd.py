@@ -32,20 +32,14 @@ from node.engine.foreign_containers import find_foreign_writer, list_compose_con
 from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
 from node.engine.images import fetch_registry_digest, pull_image, verify_origin
-from node.engine.inspecting import (
-    NAME_LABEL,
-    inspect_container,
-    is_in_state,
-    network_of,
-    parse_created_container,
-    read_engine_start,
-)
+from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, parse_created_container
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, explain_leaked_port, find_address_holder, remove_network
 from node.engine.processes import find_containers
 from node.engine.project_mounts import Inspected, PayloadMissingError, ProjectMounts
 from node.engine.pulled import PulledImages
 from node.engine.raw import connect_port, connect_raw, get_raw
+from node.engine.restarts import RestartDetector
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import DockerStreams
@@ -141,6 +135,7 @@ class DockerEngine:
         self._url = url
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
         self._identities = ImageIdentities(resolv_dir.with_name("image-ids"))
+        self._restarts = RestartDetector(resolv_dir.with_name("docker-start"), host_root)
         self._log_limits = LogLimits()
         self._folders: tuple[docker.APIClient, list[str]] | None = None
         """The client that has asked for Docker's data folders, and the folders."""
@@ -178,10 +173,10 @@ class DockerEngine:
         async with get_raw(self._url, "/_ping", {}):
             pass
 
-    async def up_since(self) -> int:
-        """Return when Docker started; raise EngineError if it is stopping."""
+    async def inherited_exits(self) -> Mapping[str, int]:
+        """Return the exits with 0 from before Docker's latest start; raise EngineError if it is stopping."""
         await self._check_not_stopping()  # First, because under systemd the next Docker may be the one that answers.
-        return await self._call(read_engine_start)
+        return await self._call(self._restarts.refresh)
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers have a live process, without calling Docker."""
@@ -333,6 +328,7 @@ class DockerEngine:
         if self._project_mounts.folders.path.exists():
             for each in await self._call(lambda client: self._project_mounts.find_recipients(client, external_id)):
                 await self._deliver_files(each)
+        await self._call(self._restarts.refresh)
         await self._check_not_stopping()
         try:
             await self._call(lambda client: client.start(external_id))
@@ -452,6 +448,7 @@ class DockerEngine:
         """Call `wake` at each event of images, networks and our containers, and when the engine starts or stops."""
         while True:
             try:
+                await self._call(self._restarts.refresh)  # For containers that run already, or are started by hand.
                 await self._pump_events(wake)
             except* EngineError as errors:
                 log.debug("no events: %s", first_error(errors))

@@ -89,8 +89,8 @@ def inspect_container(
         is_health_inferred=is_health_inferred and status == "running",
         health_output=_health_output(state) if health == "unhealthy" else "",
         exit_code=int(state["ExitCode"]) if status == "exited" else None,
-        started=_milliseconds(state.get("StartedAt")),
-        finished=_milliseconds(state.get("FinishedAt")),
+        started=parse_time(state.get("StartedAt")),
+        finished=parse_time(state.get("FinishedAt")),
         out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
         warning=secrets.warning_of(labels.get(UUID_LABEL, "")),
@@ -115,19 +115,6 @@ def network_of(client: docker.APIClient, external_id: str, root: Path) -> Contai
         return ContainerNetwork(pid=pid, resolv_conf=read_head(root / f"proc/{pid}/root", "etc/resolv.conf"))
     except OSError as error:
         raise EngineError("failed", f"cannot read /etc/resolv.conf of the container: {error.strerror}") from None
-
-
-def read_engine_start(client: docker.APIClient) -> int:
-    """Return when Docker started, in milliseconds since the epoch, or 0 if it runs with `--bridge=none`.
-
-    The API has no such field, but Docker creates its default network anew at each start. It keeps the network only if
-    containers have survived the restart (`live-restore`), and then it has stopped none.
-    """
-    try:
-        created = client.inspect_network("bridge")["Created"]
-    except docker.errors.NotFound:
-        return 0
-    return int(datetime.fromisoformat(created).timestamp() * 1000)  # Unlike a container's times, this one is local.
 
 
 def read_health(found: Mapping[str, Any]) -> tuple[EngineHealth, bool]:
@@ -159,7 +146,7 @@ def _bridge_address(found: Mapping[str, Any]) -> str | None:
     return bridge.get("IPAddress") or None
 
 
-def _milliseconds(text: str | None) -> int | None:
+def parse_time(text: str | None) -> int | None:
     """Convert Docker's RFC 3339 time (nanoseconds, `0001-01-01` for never) to milliseconds since the epoch."""
     if not text or text.startswith("0001-"):
         return None

@@ -88,8 +88,7 @@ class MemoryEngine:
     pullable: set[str] = field(default_factory=set)
     """The names of the images that can be pulled; ignored if `images` is None."""
     is_up: bool = True
-    started: int = 0
-    """When the engine last started, in milliseconds since the epoch."""
+    _inherited_exits: dict[str, int] = field(default_factory=dict)
     pushed: dict[str, str] = field(default_factory=dict)
     """The registry's digest for each tag that was pushed again; other tags have their `first_digest`."""
     builds: dict[str, ImageBuild] = field(default_factory=dict)
@@ -128,9 +127,14 @@ class MemoryEngine:
     async def ping(self) -> None:
         await self._reach()
 
-    async def up_since(self) -> int:
+    async def inherited_exits(self) -> Mapping[str, int]:
         await self._reach()
-        return self.started
+        return self._inherited_exits
+
+    def restart(self) -> None:
+        """Simulate a new start of the engine, which inherits all exits so far."""
+        exited = (held.seen for held in self._held.values() if held.seen.exit_code == 0)
+        self.is_up, self._inherited_exits = True, {each.external_id: each.finished or 0 for each in exited}
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         await trio.lowlevel.checkpoint()

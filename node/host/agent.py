@@ -351,9 +351,7 @@ class Agent:
         exits = unreported_exits(state, containers)
         self._successes &= exits
         if new := exits - self._successes:
-            up_since = await self._engine.up_since()
-            # Once the clock was set back, Docker's start lies in the future, and every job would seem interrupted.
-            self._successes |= {each for each in new if not each.finished < up_since <= self._now_ms()}
+            self._successes |= new.difference((await self._engine.inherited_exits()).items())
         return with_verdicts(state, containers, self._successes)
 
     async def _stop_all(self, nursery: trio.Nursery) -> float:

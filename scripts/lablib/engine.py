@@ -73,13 +73,14 @@ def is_up(space: Space) -> bool:
         return False
 
 
-def start_engine(space: Space, env: Mapping[str, str]) -> None:
-    """Start dockerd unless it runs, and wait until it answers."""
+def start_engine(space: Space, env: Mapping[str, str], *, has_bridge: bool = True) -> None:
+    """Start dockerd unless it runs, and wait until it answers. `has_bridge` says whether it has a default network."""
     if is_up(space):
         return
     log = space.layout.log_path(space.host, "docker")
     if not _daemon_pids(space):
-        argv = ["dockerd", f"--bip={names.engine_bridge(space.host)}", "--exec-opt=native.cgroupdriver=cgroupfs"]
+        bridge = f"--bip={names.engine_bridge(space.host)}" if has_bridge else "--bridge=none"
+        argv = ["dockerd", bridge, "--exec-opt=native.cgroupdriver=cgroupfs"]
         if space.layout.containerd_mark(space.host).exists():
             argv += _start_containerd(space, env)
         pid = space.detach([*argv, f"--cgroup-parent=/{space.layout.cgroup}/{space.host}"], log, env=env)

@@ -21,13 +21,14 @@ from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
 from node.runtime.untrusted_files import HEAD_BYTES
 from node.state.resources.addresses import gateway_of
 from scripts.lablib import Lab
-from scripts.lablib.engine import stop_engine
+from scripts.lablib.engine import start_engine, stop_engine
 from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import ENGINES, client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
 from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
 from tests.node.engine.streams_contract import read_log
 from tests.node.plan.leader.services.test_lifecycle import planned
+from tests.tiers import variants
 
 CLUSTER = EngineContract.cluster
 NETWORK = NetworkSpec(name="corral-contract", bridge="cc0", subnet="10.43.7.0/24", gateway="10.43.7.1", mtu=1370)
@@ -104,20 +105,30 @@ async def test_exit_is_seen_with_its_code(engine: DockerEngine) -> None:
         await engine.remove(external_id)
 
 
-async def test_start_of_docker_lies_between_the_exits_before_and_after_it(engine: DockerEngine, lab: Lab) -> None:
-    said = {"command": ("sh", "-c", 'trap "exit 0" TERM; sleep 9999 & wait')}
-    external_id = await engine.create(spec_of("busybox:latest", "r-traps", CLUSTER, said=said))
-    try:
-        await engine.start(external_id)
+@pytest.mark.parametrize("has_bridge", variants([True], [False]))
+async def test_only_exits_from_before_a_restart_of_docker_are_inherited(lab: Lab, has_bridge: bool) -> None:
+    def restart_docker(*, has_bridge: bool) -> None:
         stop_engine(lab.space("h1"))
-        lab.start("h1")
-        [interrupted] = await engine.list_containers()
-        await engine.start(external_id)
-        await engine.stop(external_id, 1)
-        [stopped] = await engine.list_containers()
-        assert 0 < (interrupted.finished or 0) < await engine.up_since() < (stopped.finished or 0)
-    finally:
-        await engine.remove(external_id)
+        start_engine(lab.space("h1"), lab.environment("h1"), has_bridge=has_bridge)
+
+    said = {"command": ("sh", "-c", 'trap "exit 0" TERM; sleep 9999 & wait')}
+    if not has_bridge:
+        restart_docker(has_bridge=False)
+    async with client_of(lab) as engine:
+        ids = [await engine.create(spec_of("busybox:latest", name, CLUSTER, said=said)) for name in ("r-old", "r-new")]
+        try:
+            await engine.start(ids[0])
+            restart_docker(has_bridge=has_bridge)
+            await engine.start(ids[1])
+            await engine.stop(ids[1], 5)
+            exits = {each.external_id: each.finished for each in await engine.list_containers() if each.exit_code == 0}
+            async with client_of(lab) as next_daemon:
+                assert (len(exits), await next_daemon.inherited_exits()) == (2, {ids[0]: exits[ids[0]]})
+        finally:
+            for each in ids:
+                await engine.remove(each)
+            if not has_bridge:
+                restart_docker(has_bridge=True)
 
 
 async def test_image_that_cannot_be_pulled_is_named_in_the_reason(engine: DockerEngine) -> None:

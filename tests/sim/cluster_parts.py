@@ -120,8 +120,8 @@ class SimEngine:
     async def ping(self) -> None:
         await self.memory.ping()
 
-    async def up_since(self) -> int:
-        return await self.memory.up_since()
+    async def inherited_exits(self) -> Mapping[str, int]:
+        return await self.memory.inherited_exits()
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         return await self.memory.find_running(external_ids)

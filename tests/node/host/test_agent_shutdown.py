@@ -1,6 +1,6 @@
 """A run-once container's exit with 0 is a success only if the agent has seen it before Docker went down."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import cast
 
@@ -32,10 +32,10 @@ class StoppingEngine(MemoryEngine):
 
     is_stopping = False
 
-    async def up_since(self) -> int:
+    async def inherited_exits(self) -> Mapping[str, int]:
         if self.is_stopping:
             raise EngineError("unavailable", "Docker is stopping")
-        return await super().up_since()
+        return await super().inherited_exits()
 
 
 class JobHost:
@@ -73,9 +73,10 @@ class JobHost:
         self.replica.now += 1000
         self.engine.exit(self.seen.external_id or "", 0)
 
-    def start_engine(self) -> None:
-        self.replica.now += 1000
-        self.engine.started, self.engine.is_up, self.engine.is_stopping = self.replica.now, True, False
+    def start_engine(self, clock_step_ms: int = 1000) -> None:
+        self.replica.now += clock_step_ms
+        self.engine.is_stopping = False
+        self.engine.restart()
 
 
 @pytest.mark.parametrize(("policy", "outcome"), [("on-failure", RESTARTED), ("no", FAILED)])
@@ -94,16 +95,17 @@ async def test_exit_while_docker_shuts_down_is_no_success(
     assert host.outcome == outcome
 
 
-async def test_job_that_a_reboot_interrupts_stays_failed_even_if_the_clock_is_set_back(
-    autojump_clock: MockClock,
+@pytest.mark.parametrize("clock_step_ms", [1000, -500, -3_600_000])
+async def test_job_that_a_reboot_interrupts_fails_for_good_whatever_the_clock_does(
+    autojump_clock: MockClock, clock_step_ms: int
 ) -> None:
     host = JobHost("no")
     await host.run_agent()
     host.exit()
-    host.start_engine()
+    host.start_engine(clock_step_ms)
     await host.run_agent()
     assert (host.outcome, host.seen.message) == (FAILED, INTERRUPTED)
-    host.engine.started = 1
+    host.engine._inherited_exits.clear()
     await host.run_agent()
     assert (host.outcome, host.seen.message) == (FAILED, INTERRUPTED)
 
@@ -112,7 +114,8 @@ async def test_job_succeeds_after_the_clock_was_set_back_to_before_the_start_of_
     autojump_clock: MockClock,
 ) -> None:
     host = JobHost("on-failure")
-    host.engine.started = host.replica.now + 3_600_000
+    host.start_engine(3_600_000)
+    host.replica.now -= 3_600_000
     async with host.agent():
         host.exit()
     assert host.outcome == SUCCEEDED
