@@ -485,11 +485,10 @@ class Engine(Protocol):
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         """Return the containers of Docker Compose's projects, running or not."""
 
-    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+    async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
         """Return a running foreign container that writes to one of the volumes or folders `names`, or None.
 
-        A database server also counts if its data directory is that data under another path, or if it is of the kind
-        `database` and its data directory lies within that data.
+        A database server also counts if its data directory lies within that data, under any path.
         """
 
     async def measure_volumes(self) -> Mapping[str, int]:

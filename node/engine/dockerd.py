@@ -407,11 +407,9 @@ class DockerEngine:
         """List the containers with Docker Compose's labels."""
         return await self._call(list_compose_containers)
 
-    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+    async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
         """Compare `names` with the mounts of the running containers."""
-        return await self._call(
-            lambda client: find_foreign_writer(client, self._cluster_id, names, database, self._host_root)
-        )
+        return await self._call(lambda client: find_foreign_writer(client, self._cluster_id, names, self._host_root))
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the sizes that `docker system df` shows."""

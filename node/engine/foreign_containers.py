@@ -12,11 +12,12 @@ from typing import Any
 import docker
 import docker.errors
 
+from node.engine.processes import ContainerProcess, find_processes
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import on_host
 from node.ports import ComposeContainer, ForeignWriter
 from node.state.resources.volumes import MAX_TRACKED_MOUNTS, is_folder, is_within, read_mounts
-from node.state.rules.databases import database_kind, find_data_directory, server_in
+from node.state.rules.databases import SERVER_PROGRAMS, database_kind, find_data_directory, locate_in_mounts, server_in
 
 _COMPOSE = "com.docker.compose."
 """The prefix of the labels that Docker Compose gives its containers."""
@@ -37,28 +38,22 @@ def list_compose_containers(client: docker.APIClient) -> list[ComposeContainer]:
 
 
 def find_foreign_writer(
-    client: docker.APIClient, cluster_id: str, names: Collection[str], database: str | None, host_root: Path
+    client: docker.APIClient, cluster_id: str, names: Collection[str], host_root: Path
 ) -> ForeignWriter | None:
     """Return a running foreign container that writes to one of the volumes or folders `names`, or None.
 
-    A database server also counts if its data directory is one of `names` under another path, through a symlink or a
-    volume that is bound to a folder; or if it is of the kind `database`, and its data directory lies within one of
-    them. The paths of other containers are never resolved, which could hang on a network share. `host_root` is where
-    this process sees the host's files.
+    A database server also counts if its data directory lies within one of `names`, even through a symlink or a volume
+    that is bound to a folder. The paths of other containers are never resolved, which could hang on a network share.
+    `host_root` is where this process sees the host's files.
     """
-    for row in client.containers():
-        mounts = {target: source for source, target in _written_by(row)}
-        if not mounts or (row.get("Labels") or {}).get(OWNER_LABEL) == cluster_id:
-            continue
-        common = [name for name in names if name in mounts.values()]
-        kind = server_in(row.get("Command") or "") or database_kind(row["Image"])
-        if not common and kind and (found := _data_directory(client, row["Id"], kind, mounts)):
-            mounted = _real_path(client, found[0], host_root)
-            directory = mounted + found[1]
-            for name in names:
-                path = _real_path(client, name, host_root)
-                if path in (mounted, directory) or (kind == database and is_within(directory, [path])):
-                    common.append(name)
+    foreign = (row for row in client.containers() if (row.get("Labels") or {}).get(OWNER_LABEL) != cluster_id)
+    writers = [row for row in foreign if any(_written_by(row))]
+    servers = find_processes(SERVER_PROGRAMS) if writers else set()
+    for row in writers:
+        common = [source for source, _ in _written_by(row) if source in names]
+        for source, rest in () if common else _data_directories(client, row, servers):
+            directory = _real_path(client, source, host_root) + rest
+            common += (name for name in names if is_within(directory, [_real_path(client, name, host_root)]))
         if common:
             return ForeignWriter(_name_of(row), common[0])
     return None
@@ -76,16 +71,25 @@ def _written_by(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
                 yield source, each["Destination"]
 
 
-def _data_directory(
-    client: docker.APIClient, external_id: str, kind: str, mounts: Mapping[str, str]
-) -> tuple[str, str] | None:
-    """Return what `find_data_directory` does for a database server; None if it is gone."""
-    try:
-        found = client.inspect_container(external_id)
-    except docker.errors.NotFound:
-        return None
-    variables = dict(each.partition("=")[::2] for each in found["Config"].get("Env") or ())
-    return find_data_directory(kind, " ".join((found["Path"], *(found["Args"] or ()))), variables, mounts)
+def _data_directories(
+    client: docker.APIClient, row: Mapping[str, Any], servers: Collection[ContainerProcess]
+) -> list[tuple[str, str]]:
+    """Return the mounted data directories of a container's database servers, in the form of `find_data_directory`.
+
+    PostgreSQL, MySQL and Redis change into their data directory, so their processes tell it, whatever script has
+    started them. The container's configuration tells that of MongoDB, and of a server that has yet to start.
+    """
+    mounts = {target: source for source, target in _written_by(row)}
+    running = [each for each in servers if each.external_id == row["Id"]]
+    found = [locate_in_mounts(each.working_directory, mounts) for each in running]
+    command = running[0].program if running else row.get("Command") or ""
+    if kind := server_in(command) or database_kind(row["Image"]):
+        with suppress(docker.errors.NotFound):
+            details = client.inspect_container(row["Id"])
+            variables = dict(each.partition("=")[::2] for each in details["Config"].get("Env") or ())
+            command = " ".join((details["Path"], *(details["Args"] or ())))
+            found.append(find_data_directory(kind, command, variables, mounts))
+    return sorted(set(filter(None, found)))
 
 
 def _real_path(client: docker.APIClient, name: str, host_root: Path) -> str:

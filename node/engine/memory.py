@@ -329,7 +329,7 @@ class MemoryEngine:
         await self._reach()
         return tuple(self.compose_containers)
 
-    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
+    async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
         running = (each for each in self.compose_containers if each.is_running)
         return next((ForeignWriter(each.name, name) for each in running for name in names if name in each.data), None)
 

@@ -454,12 +454,12 @@ class Agent:
 
     async def _check_no_foreign_writer(self, action: Launch) -> None:
         """Raise EngineError if a running container that the cluster does not manage writes to the step's data."""
-        if other := await self._engine.find_foreign_writer(action.exclusive_volumes, action.database):
+        if other := await self._engine.find_foreign_writer(action.exclusive_volumes):
             raise EngineError(
                 "failed",
                 f"the container {other.container} outside Corral writes to {other.data}, and this one starts when that"
-                " stops: `node compose up -d --adopt` takes a Docker Compose project over; the label"
-                f" {VOLUMES_LABEL}={SHARED} permits both, which corrupts a database",
+                " stops: `node compose up -d --adopt` takes a Docker Compose project over; if this one only reads,"
+                f" mount it with `:ro`; the label {VOLUMES_LABEL}={SHARED} permits both, which corrupts a database",
             )
 
     def _with_key(self, action: AnyAction) -> AnyAction:

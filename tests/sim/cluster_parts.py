@@ -186,8 +186,8 @@ class SimEngine:
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         return await self.memory.list_compose_containers()
 
-    async def find_foreign_writer(self, names: Collection[str], database: str | None) -> ForeignWriter | None:
-        return await self.memory.find_foreign_writer(names, database)
+    async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
+        return await self.memory.find_foreign_writer(names)
 
     async def measure_volumes(self) -> Mapping[str, int]:
         return await self.memory.measure_volumes()

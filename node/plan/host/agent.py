@@ -57,7 +57,6 @@ from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
 from node.state.resources.volumes import sources_of
-from node.state.rules.databases import database_kind
 from node.state.rules.privileges import PULL_LABEL
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 from node.state.tables.drains import with_effective_desired
@@ -625,7 +624,7 @@ def _with_exclusive_volumes(step: AnyAction | _Wait | None, row: Container) -> A
     if not isinstance(step, Create | Start) or row.launch.is_system or row.launch.labels.get(VOLUMES_LABEL) == SHARED:
         return step
     written = tuple(name for name, writes in sources_of(row.launch).items() if writes)
-    return replace(step, exclusive_volumes=written, database=database_kind(row.launch.image)) if written else step
+    return replace(step, exclusive_volumes=written) if written else step
 
 
 def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, version: int) -> AnyAction | None:

@@ -76,8 +76,6 @@ class Launch(AgentStep):
     """Whether the container is a load balancer, which also needs HAProxy's files before it starts."""
     exclusive_volumes: tuple[str, ...] = ()
     """The step fails while a container that the cluster does not manage writes to one of these volumes or folders."""
-    database: str | None = None
-    """The `database_kind` of the container's image, which makes the rule for `exclusive_volumes` stricter."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

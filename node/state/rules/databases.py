@@ -19,7 +19,9 @@ _DATABASES = {
     "mongo": re.compile(r"mongo(d|db)?"),
 }
 """The names of the images and programs of common databases, whose role no tag, variable or option changes."""
-_SERVERS = frozenset({"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"})
+SERVER_PROGRAMS = frozenset(
+    {"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"}
+)
 _DEFAULT_FOLDERS = {
     "postgres": "/var/lib/postgresql/data",
     "mysql": "/var/lib/mysql",
@@ -46,7 +48,7 @@ def database_kind(name: str) -> str | None:
 
 def server_in(command: str) -> str | None:
     """Return the kind of database whose server a command line starts, or None."""
-    return next((database_kind(each) for each in programs_in(command) if each in _SERVERS), None)
+    return next((database_kind(each) for each in programs_in(command) if each in SERVER_PROGRAMS), None)
 
 
 def find_data_directory(
@@ -59,10 +61,16 @@ def find_data_directory(
     command = f" {command}"[:MAX_COMMAND_CHARS]
     option = _FOLDER_OPTION.search(command)
     folder = option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
-    target = max((each for each in mounts if is_within(folder, [each])), key=len, default="")
-    rest = normpath(folder).removeprefix(target) if target else ""
-    name = mounts.get(target or _likely_data_mount(mounts, command))
-    return None if name is None else (name, rest)
+    if found := locate_in_mounts(folder, mounts):
+        return found
+    name = mounts.get(_likely_data_mount(mounts, command))
+    return None if name is None else (name, "")
+
+
+def locate_in_mounts(path: str, mounts: Mapping[str, str]) -> tuple[str, str] | None:
+    """Return the volume or folder that holds a container's `path`, in the form of `find_data_directory`."""
+    target = max((each for each in mounts if is_within(path, [each])), key=len, default="")
+    return (mounts[target], normpath(path).removeprefix(target)) if target else None
 
 
 def programs_in(command: str) -> Iterator[str]:
