@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node import commands as c
 from node.api.calls.call import Call
-from node.api.existing_volumes import check_none_silent
+from node.api.existing_volumes import check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, ServiceConfig, Stack
@@ -52,7 +52,7 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
-    silent = [host for host in hosts if host.state == "active" and host.id not in replies]
+    silent = silent_hosts(hosts, replies.keys())
     async for service in with_checkpoints(each for each in new.services if _has_undeclared_data(each.launch)):
         allowed = [host for host in silent if allows_host(service.launch.labels, host.rule_labels)]
         check_none_silent(allowed, f"data of {service.name} from Docker Compose")

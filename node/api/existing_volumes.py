@@ -12,6 +12,7 @@ from node import commands as c
 from node.api.calls.call import Call
 from node.http.server.errors import ApiError
 from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
+from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volume_claims import blocking_claim
@@ -60,7 +61,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     An empty folder does not count. Folders are looked for only if the caller `is_privileged`, and so may mount them:
     the outcome tells which paths a host has.
 
-    Raises ApiError if an active host that could have the data is down or does not answer, if the data's home is
+    Raises ApiError if a host that could have the data is down or does not answer, if the data's home is
     ambiguous, or if a volume exists only in another spelling.
     """
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
@@ -120,7 +121,7 @@ async def _find_homes(
     if not (names or unconfirmed):
         return {}
     replies = await call.node.volumes.find([host for host in hosts if host.up], names | unconfirmed)
-    silent = [host for host in hosts if host.state == "active" and host.id not in replies]
+    silent = silent_hosts(hosts, replies.keys())
     copies: dict[str, list[_Copy]] = {}
     async for host in with_checkpoints(hosts):
         for name, volume in replies.get(host.id, {}).items():
@@ -140,13 +141,23 @@ async def _find_homes(
     return {name: homes[name] for name in ordered if name in homes}
 
 
+def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
+    """Return the `hosts` whose ids are not in `answered`, except those that an operator has agreed to go on without.
+
+    A host that is inactive or drained counts too: it may only be rebooting. A placeholder was given up in a recovery.
+    """
+    silent = (host for host in hosts if host.id not in answered and not host.is_placeholder)
+    return [host for host in silent if host.labels.get(DATA_SEARCH_LABEL) != "optional"]
+
+
 def check_none_silent(silent: Sequence[Host], data: str) -> None:
     """Raise ApiError if there are any `silent` hosts: ones that have not said whether they have the described data."""
     if silent:
         raise ApiError(
             "Conflict",
             f"no answer from {_names(silent)}, which may have {data}: try again when it is back; to start without any"
-            f" data that is there, run `node host deactivate {silent[0].name}` first, or {_PIN}",
+            f" data that is there, {_PIN}, or have an owner run"
+            f" `node host label {silent[0].name} {DATA_SEARCH_LABEL}=optional`",
         )
 
 

@@ -22,6 +22,8 @@ FACT_LABELS = frozenset({DOCKER_LABEL, KERNEL_LABEL, KVM_LABEL})
 """Labels of a host that no one sets: they follow from its facts."""
 VOTE_LABEL = "corral.vote"
 """The label by which administrators say whether a host should be a Raft voter: `yes` or `no`."""
+DATA_SEARCH_LABEL = "corral.data-search"
+"""With the value `optional`, new services may start without data on this host while the host does not answer."""
 NAME_LABEL = "corral.host"
 """A pseudo-label with which placement rules match a host's name."""
 

@@ -74,6 +74,8 @@ SECTIONS = {
     "hosts": {
         "zone=a": "Hosts that can fail together. Containers and voters are spread over the zones.",
         f"{hosts.VOTE_LABEL}=no": "The host should not vote; `node cluster demote` and `promote` set this label.",
+        f"{hosts.DATA_SEARCH_LABEL}=optional": "While the host is down, new services start without waiting for"
+        " [data that it may have](../concepts/volumes.md#data-that-exists-already).",
         f"{API_NAMES_LABEL}=h1.example.org": "Further names and addresses for the API's certificate.",
         f"{hosts.NAME_LABEL}=h1": "The host's name. Corral sets it, for use in placement rules.",
     },

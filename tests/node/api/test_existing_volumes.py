@@ -93,8 +93,10 @@ async def test_silent_host_refuses_the_request_until_it_is_left_out(is_down: boo
         site.replica.apply(c.MarkHostDown(id=2, why=""))
     assert (await site.client.post(f"{PROJECT}/containers", LAUNCH | {"dataVolumes": []})).status == 201
     site.replica.apply(c.SetContainerDesired(id=1, desired="removed", why=""))
-    assert "`node host deactivate h2`" in str((await site.create()).body)
+    assert "`node host label h2 corral.data-search=optional`" in str((await site.create()).body)
     site.replica.apply(c.SetHostState(id=2, state="inactive"))
+    assert (await site.create()).status == 409
+    site.replica.apply(c.UpdateHost(id=2, labels={"corral.data-search": "optional"}))
     await site.create()
     assert site.placed_on() == [3]
 
