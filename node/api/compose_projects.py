@@ -2,7 +2,8 @@
 
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
-project over safely. A host that does not answer matters here only for a common database, whose image has a volume.
+project over safely. A host that does not answer counts if it has last reported such a project. Since that report may
+be outdated, it always counts for a common database, whose image has a volume.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,6 +15,7 @@ from node.api.existing_volumes import check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, ServiceConfig, Stack
+from node.model.hosts import ANY_PROJECT
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data, sources_of
@@ -52,10 +54,7 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
-    silent = silent_hosts(hosts, replies.keys())
-    async for service in with_checkpoints(each for each in new.services if _has_undeclared_data(each.launch)):
-        allowed = [host for host in silent if allows_host(service.launch.labels, host.rule_labels)]
-        check_none_silent(allowed, f"data of {service.name} from Docker Compose")
+    await _check_silent_hosts(silent_hosts(hosts, replies.keys()), new)
     sidekicks = [each.name for service in new.services for each in service.sidekicks]
     names = set(map(comparable_name, (*(each.name for each in new.services), *sidekicks)))
     launches = (each for service in new.services for each in launches_of(service.launch, service.sidekicks))
@@ -66,6 +65,16 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
         is_unknown = (is_replaced or new.are_first) and not set(_data_on(call, host)).issuperset(each.data)
         if each.is_running or is_unknown or (is_replaced and not mounted.issuperset(each.data)):
             raise ApiError("Conflict", _describe(host, each) if is_privileged else _describe_briefly(new.stack))
+
+
+async def _check_silent_hosts(silent: Sequence[Host], new: _Creation) -> None:
+    """Raise ApiError if one of the `silent` hosts may have Docker Compose's data of a service that could run there."""
+    names = {comparable_name(new.stack), ANY_PROJECT}
+    with_project = [host for host in silent if not names.isdisjoint(host.facts.compose_projects)]
+    async for service in with_checkpoints(new.services):
+        suspects = silent if _has_undeclared_data(service.launch) else with_project
+        allowed = [host for host in suspects if allows_host(service.launch.labels, host.rule_labels)]
+        check_none_silent(allowed, f"data of {service.name} from Docker Compose")
 
 
 def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.compose.project import HASH
+from node.model.hosts import ANY_PROJECT, HostFacts
 from node.ports import ComposeContainer
 from tests.fakes.states import done, grown, node_id, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
@@ -81,9 +82,15 @@ async def test_running_container_refuses_a_service_of_another_name() -> None:
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 409
 
 
-@pytest.mark.parametrize(("image", "status"), [("postgres", 409), ("nginx", 201)])
-async def test_silent_host_refuses_only_a_database(image: str, status: int) -> None:
+@pytest.mark.parametrize(
+    ("image", "reported", "status"),
+    [("postgres", "other", 409), ("nginx", "other", 201), ("nginx", "new", 409), ("nginx", ANY_PROJECT, 409)],
+)
+async def test_silent_host_refuses_only_a_database_or_a_project_that_it_has_reported(
+    image: str, reported: str, status: int
+) -> None:
     site = Site()
+    site.replica.apply(c.ReportHost(node=node_id(3), facts=HostFacts(compose_projects=(reported,))))
     del site.engines[node_id(3)]
     body = {"name": "new", "dockerCompose": FILE.replace("postgres", image)}
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == status
