@@ -27,6 +27,11 @@ from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
 """The query parameter that turns the check off, with the value `true`."""
+ADOPTED = "adopted"
+"""The query parameter that exempts the containers that the caller takes over: `HOST/SERVICE`, separated by commas.
+
+HOST is the host's name, and SERVICE is Docker Compose's name of the service.
+"""
 MAX_NAMED = 3
 """Most volumes and folders that an error names."""
 
@@ -60,11 +65,15 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     launches = (each for service in new.services for each in launches_of(service.launch, service.sidekicks))
     mounted = {name async for each in with_checkpoints(launches) for name in sources_of(each)}
     found = ((host, each) for host in hosts for each in replies.get(host.id, ()))
+    adopted = set(call.query.get(ADOPTED, "").split(","))
     async for host, each in with_checkpoints(found):
+        if f"{host.name}/{each.service}" in adopted:
+            continue
         is_replaced = comparable_name(each.service) in names
         is_unknown = (is_replaced or new.are_first) and not set(_data_on(call, host)).issuperset(each.data)
         if each.is_running or is_unknown or (is_replaced and not mounted.issuperset(each.data)):
-            raise ApiError("Conflict", _describe(host, each) if is_privileged else _describe_briefly(new.stack))
+            message = _describe(host, each, is_adopting=ADOPTED in call.query)
+            raise ApiError("Conflict", message if is_privileged else _describe_briefly(new.stack))
 
 
 async def _check_silent_hosts(silent: Sequence[Host], new: _Creation) -> None:
@@ -109,13 +118,15 @@ def _data_on(call: Call, host: Host) -> Iterator[str]:
     yield from (name for row in call.index.containers_of_host.get(host.id, ()) for name in local_data(row.launch))
 
 
-def _describe(host: Host, container: ComposeContainer) -> str:
+def _describe(host: Host, container: ComposeContainer, *, is_adopting: bool) -> str:
     titles = [path if ANONYMOUS_VOLUME.match(source) else source for source, path in container.data.items()]
     here = f" --here` in its folder on {host.name}" if any(map(is_folder, container.data)) else "`"
+    advice = f"take the project over with `node compose up -d --adopt{here}, or use another name"
+    if is_adopting:
+        advice = f"to take it over, deploy a service named {container.service} too, and let it run on {host.name}"
     return (
-        f"Docker Compose has {container.name} on {host.name}, with data in {', '.join(titles[:MAX_NAMED])}: take the"
-        f" project over with `node compose up -d --adopt{here}, or use another name; to go on without that data, add"
-        " --abandon-data, or remove the project's containers"
+        f"Docker Compose has {container.name} on {host.name}, with data in {', '.join(titles[:MAX_NAMED])}: {advice};"
+        " to go on without that data, add --abandon-data, or remove that container"
     )
 
 

@@ -204,22 +204,68 @@ def test_database_waits_for_a_server_that_reaches_its_folder_another_way(
     shell(cluster, "h2", f"docker rm -f {name}-backup {name}-other")
 
 
-def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster) -> None:
+def test_second_server_is_held_back_whatever_the_images_and_commands_of_both_are_called(cluster: Cluster) -> None:
+    options = "-e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
+    script = "export PGDATA=/pg/data; exec docker-entrypoint.sh postgres"
+    shell(cluster, "h2", f"mkdir -p /var/lib/own/pg; echo '{script}' >/var/lib/own/pg/run; docker tag {IMAGE} own")
+    shell(cluster, "h2", f"docker run -d --name own {options} -v /var/lib/own/pg:/pg own sh /pg/run")
+    shell(cluster, "h2", "until docker exec own pg_isready -h 127.0.0.1 -q; do sleep 1; done")
+    create = f"node service create own/db own --create-stack {options} -v /var/lib/own:/all -e PGDATA=/all/pg/data"
+    try:
+        waiting = shell(cluster, "h2", f"{create} --wait-timeout 10", check=False)
+        assert (waiting.returncode, "own outside Corral writes to" in waiting.stderr) == (3, True), waiting.stderr
+    finally:
+        cluster.node("h1", "stack", "rm", "own", "--yes")
+        shell(cluster, "h2", "docker rm -f own")
+
+
+def test_adoption_leaves_no_data_of_a_renamed_service_or_a_dropped_mount_behind(
+    cluster: Cluster, docker_compose: Path
+) -> None:
+    web = "  web: {image: nginx:1.8-alpine, volumes: [/var/lib/crm:/uploads]}\nvolumes:"
+    file = COMPOSE_FILE.replace("[data:", "[").replace("\nvolumes:", f"\n{web}")
+    write_project(cluster, "crm", file)
+    shell(cluster, "h2", f"cd /run/crm; {docker_compose} up -d --wait")
+    renamed = file.replace("  db:", "  database:")
+    try:
+        for changed, named in ((renamed, "crm-db-1"), (renamed.replace("/var/lib/crm:/uploads", ""), "/uploads")):
+            write_project(cluster, "crm", changed)
+            refused = shell(cluster, "h2", "cd /run/crm; node compose up -d --adopt --here", check=False)
+            assert (refused.returncode, named in refused.stderr) == (1, True), refused.stderr
+            running = shell(cluster, "h2", "docker ps -f name=crm --format '{{.Names}}'").stdout.split()
+            assert sorted(running) == ["crm-db-1", "crm-web-1"]
+    finally:
+        cluster.node("h1", "stack", "rm", "crm", "--yes", check=False)
+        shell(cluster, "h2", f"cd /run/crm; {docker_compose} down -v --remove-orphans")
+
+
+def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster, docker_compose: Path) -> None:
     create = (
         f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"
     )
-    shell(cluster, "h2", "docker volume create away")
+    file = "services: {app: {image: nginx:1.8-alpine, volumes: [/uploads]}}"
+    write_project(cluster, "photos", file)
+    shell(cluster, "h2", f"docker volume create away; cd /run/photos; {docker_compose} up -d")
+    cluster.end("h2")
+    cluster.start("h2")  # Returns after a report, which would otherwise take a minute.
+    cluster.node("h1", "host", "deactivate", "h2")
     cluster.lab.kill("h2")
+    deploy = f"mkdir -p /run/new; cd /run/new; echo '{file}' >compose.yaml; node compose -p"
     try:
-        eventually(lambda: "h2" in cluster.node("h1", "problems", check=False), "h2 is down", timeout=90)
-        refused = shell(cluster, "h1", create, check=False)
-        assert (refused.returncode, "`node host deactivate h2`" in refused.stderr) == (1, True), refused.stderr
+        eventually(lambda: "reconnecting" in str(cluster.rows("h1", "hosts")), "h2 is down", timeout=90)
+        outcomes = [shell(cluster, "h1", each, check=False) for each in (create, f"{deploy} photos up -d")]
+        assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
+        shell(cluster, "h1", f"{deploy} unrelated up -d")
+        advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
+        shell(cluster, "h1", f"{advice}; {deploy} photos up -d; node host label h2 corral.data-search-")
     finally:
+        cluster.node("h1", "host", "activate", "h2", "--no-wait")
         cluster.lab.start("h2")
         cluster.start("h2")
     eventually(lambda: shell(cluster, "h1", create, check=False).returncode == 0, "h2 answers again")
     assert "r-away_db_1" in cluster.docker_names("h2")
-    cluster.node("h1", "stack", "rm", "away", "--yes")
+    for stack in ("away", "photos", "unrelated"):
+        cluster.node("h1", "stack", "rm", stack, "--yes")
 
 
 def test_folder_of_a_running_project_is_neither_copied_nor_left_behind(cluster: Cluster, docker_compose: Path) -> None:

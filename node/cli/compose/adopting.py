@@ -1,6 +1,6 @@
 """`compose up --adopt`: stops the containers that Docker Compose runs for a project, so that the stack can take over.
 
-Without that option, the API refuses the stack if such a container has data: see node.api.compose_projects.
+The API refuses the stack if a container with data is not taken over: see node.api.compose_projects.
 
 The containers are never removed. They are reached through each host's Docker socket, as with `node docker`, so only
 owners of the environment and administrators can adopt a project.
@@ -23,7 +23,7 @@ from node.cli.session import ApiSession
 from node.compose.pinning import host_of
 from node.compose.plan import PlanEntry
 from node.model import ServiceConfig
-from node.state.resources.volumes import comparable_name, local_volumes, mounts_with_targets
+from node.state.resources.volumes import comparable_name, is_system_path, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.units import launches_of
@@ -76,6 +76,14 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     return found
 
 
+def exemptions_for(containers: Sequence[Adoptable], *, abandons_data: bool) -> dict[str, str]:
+    """Return the query parameters that exempt `containers` from the API's check, or all if `abandons_data`."""
+    if abandons_data:
+        return {"ignoreCompose": "true"}
+    services = {f"{each.host['name']}/{each.row['Labels'][f'{LABEL_PREFIX}service']}" for each in containers}
+    return {"adopted": ",".join(sorted(services))} if services else {}
+
+
 def _check_gets_data(container: Adoptable) -> None:
     """Raise CliError if the container's successor would start without some of its data."""
     for path, advice in _data_left_behind(container):
@@ -114,7 +122,9 @@ def _find_containers(deployment: Deployment, plan: Sequence[PlanEntry], hosts: S
 def _data_left_behind(container: Adoptable) -> Iterator[tuple[str, str]]:
     """Yield the path of each writable mount whose data the container's successor would not get, with advice."""
     config, host = container.successor, container.host["name"]
-    mounts = (text for launch in launches_of(config.launch, config.sidekicks) for text in launch.data_volumes)
+    launches = launches_of(config.launch, config.sidekicks)
+    mounts = (text for launch in launches for text in launch.data_volumes)
+    delivered = {each.target for launch in launches for each in launch.secrets}
     ours = {(source, target) for source, target, _ in mounts_with_targets(mounts)}
     for mount in (each for each in container.row.get("Mounts") or () if each["RW"]):
         path = mount["Destination"]
@@ -128,6 +138,8 @@ def _data_left_behind(container: Adoptable) -> Iterator[tuple[str, str]]:
                 volume = _project_volumes(config).get(path)
                 first = f" (if the stack has the volume {volume}, `node compose down` and remove that first)"
                 yield path, f"run this with --here in the project's folder on {host}{first if volume else ''}"
+        elif mount["Type"] == "bind" and path not in delivered and not is_system_path(mount["Source"]):
+            yield path, f"mount {mount['Source']} there again"
 
 
 def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:

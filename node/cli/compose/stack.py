@@ -55,8 +55,8 @@ class RemoteStack:
             report.debug(f"Found stack: {self.row['name']}({self.row['id']})")
         self.services: dict[str, Json] = {}
         """The cached rows of the stack's services, by lower-case name."""
-        self.ignores_compose = False
-        """Whether services are created even if Docker Compose has the same project with data."""
+        self.compose_exemptions: dict[str, str] = {}
+        """Query parameters that let services be created although Docker Compose has the same project with data."""
         self._steps: list[Json] | None = None
         self.refresh()
 
@@ -235,7 +235,7 @@ class RemoteStack:
             body |= {"upgradePace": upgrade_strategy_body(service)} if service.strategy.default_pace else {}
         if config.launch != NO_LAUNCH:
             body |= launch_bodies(config)
-        params = {"ignoreCompose": "true"} if self.ignores_compose else None
+        params = self.compose_exemptions or None
         self._cache_row(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body, params=params))
 
     def _routing(self, service: ComposeService) -> Json:

@@ -99,3 +99,10 @@ async def test_silent_host_refuses_only_a_database_or_a_project_that_it_has_repo
 async def test_empty_stack_asks_no_host() -> None:
     site = site_with(ANONYMOUS)
     assert (await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})).status == 201
+
+
+@pytest.mark.parametrize(("adopted", "status"), [("h3/web,h3/my_db", 201), ("h3/web", 409), ("h2/my_db", 409)])
+async def test_adoption_exempts_only_the_containers_that_it_takes_over(adopted: str, status: int) -> None:
+    site = site_with(ANONYMOUS, "my-shop")
+    answer = await site.client.post(f"{PROJECT}/services?adopted={adopted}", SERVICE | {"name": "web"})
+    assert (answer.status, "--adopt" in str(answer.body)) == (status, False)
