@@ -28,10 +28,7 @@ from protocol.messages import SINCE, Kind
 IGNORE_COMPOSE = "ignoreCompose"
 """The query parameter that turns the check off, with the value `true`."""
 ADOPTED = "adopted"
-"""The query parameter that exempts the containers that the caller takes over: `HOST/SERVICE`, separated by commas.
-
-HOST is the host's name, and SERVICE is Docker Compose's name of the service.
-"""
+"""The query parameter that exempts only some services, by their names in Docker Compose, separated by commas."""
 MAX_NAMED = 3
 """Most volumes and folders that an error names."""
 
@@ -64,11 +61,9 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     names = set(map(comparable_name, (*(each.name for each in new.services), *sidekicks)))
     launches = (each for service in new.services for each in launches_of(service.launch, service.sidekicks))
     mounted = {name async for each in with_checkpoints(launches) for name in sources_of(each)}
-    found = ((host, each) for host in hosts for each in replies.get(host.id, ()))
     adopted = set(call.query.get(ADOPTED, "").split(","))
+    found = ((host, each) for host in hosts for each in replies.get(host.id, ()) if each.service not in adopted)
     async for host, each in with_checkpoints(found):
-        if f"{host.name}/{each.service}" in adopted:
-            continue
         is_replaced = comparable_name(each.service) in names
         is_unknown = (is_replaced or new.are_first) and not set(_data_on(call, host)).issuperset(each.data)
         if each.is_running or is_unknown or (is_replaced and not mounted.issuperset(each.data)):
@@ -123,7 +118,7 @@ def _describe(host: Host, container: ComposeContainer, *, is_adopting: bool) -> 
     here = f" --here` in its folder on {host.name}" if any(map(is_folder, container.data)) else "`"
     advice = f"take the project over with `node compose up -d --adopt{here}, or use another name"
     if is_adopting:
-        advice = f"to take it over, deploy a service named {container.service} too, and let it run on {host.name}"
+        advice = "--adopt takes over the containers of one host only, so move that container and its data there first"
     return (
         f"Docker Compose has {container.name} on {host.name}, with data in {', '.join(titles[:MAX_NAMED])}: {advice};"
         " to go on without that data, add --abandon-data, or remove that container"

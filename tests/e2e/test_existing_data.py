@@ -226,14 +226,18 @@ def test_adoption_leaves_no_data_of_a_renamed_service_or_a_dropped_mount_behind(
     file = COMPOSE_FILE.replace("[data:", "[").replace("\nvolumes:", f"\n{web}")
     write_project(cluster, "crm", file)
     shell(cluster, "h2", f"cd /run/crm; {docker_compose} up -d --wait")
-    renamed = file.replace("  db:", "  database:")
+    renamed, adopt = file.replace("  db:", "  database:"), "cd /run/crm; node compose up -d --adopt --here"
     try:
-        for changed, named in ((renamed, "crm-db-1"), (renamed.replace("/var/lib/crm:/uploads", ""), "/uploads")):
+        for changed, named in ((renamed, "crm-db-1"), (file.replace("/var/lib/crm:/uploads", ""), "/uploads")):
             write_project(cluster, "crm", changed)
-            refused = shell(cluster, "h2", "cd /run/crm; node compose up -d --adopt --here", check=False)
-            assert (refused.returncode, named in refused.stderr) == (1, True), refused.stderr
-            running = shell(cluster, "h2", "docker ps -f name=crm --format '{{.Names}}'").stdout.split()
-            assert sorted(running) == ["crm-db-1", "crm-web-1"]
+            for option in ("--plan", ""):
+                refused = shell(cluster, "h2", f"{adopt} {option}", check=False)
+                assert (refused.returncode, named in refused.stderr) == (1, True), refused.stderr
+        write_project(cluster, "crm", file)
+        shell(cluster, "h2", f"{adopt} web")
+        assert "crm-db-1" in shell(cluster, "h2", "cd /run/crm; node compose up -d", check=False).stderr
+        running = shell(cluster, "h2", "docker ps -f name=crm --format '{{.Names}}'").stdout.split()
+        assert sorted(running) == ["crm-db-1", "r-crm_web_1"]
     finally:
         cluster.node("h1", "stack", "rm", "crm", "--yes", check=False)
         shell(cluster, "h2", f"cd /run/crm; {docker_compose} down -v --remove-orphans")

@@ -108,7 +108,7 @@ _PLAN = (
 )
 _COMPOSE = (
     _parameter(IGNORE_COMPOSE, "query", _TRUE, "Go on even if Docker Compose has data of that name."),
-    _parameter(ADOPTED, "query", _STRING, "Ignore only these services of Docker Compose, such as `h1/db,h1/web`."),
+    _parameter(ADOPTED, "query", _STRING, "Ignore only these services of Docker Compose, such as `db,web`."),
 )
 _HOST_REMOVAL = (
     _parameter("loseData", "query", _TRUE, "Remove the host even if data or an orchestrator's majority is lost."),

@@ -295,7 +295,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         )
     plan = deployment.plan(services, options)
     adopted = find_adoptable(deployment, plan, abandons_data=options.abandon_data) if adopts else []
-    deployment.stack.compose_exemptions = exemptions_for(adopted, abandons_data=options.abandon_data)
+    deployment.stack.compose_exemptions = exemptions_for(deployment, plan, adopted, abandons_data=options.abandon_data)
     if only_plan:
         for each in adopted:
             session.note(f"would stop {each.title}")

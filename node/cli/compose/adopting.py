@@ -56,18 +56,30 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
 
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or, unless
-    `abandons_data`, if a service would start without data that its container has.
+    `abandons_data`, if a service would start without data that its container has, or a container with data belongs to
+    no service of the files.
     """
-    project = deployment.project
+    project, session = deployment.project, deployment.stack.session
     if outdated := [each.name for each in plan if each.warning]:
         try_ = "add --upgrade, or remove the services first with `node compose rm`"
         raise CliError(f"the stack has {', '.join(outdated)} with other settings than the files", try_=try_)
     pins = {host_of(each.wanted.config) for each in plan if each.wanted}
-    hosts = [host for host in _reachable_hosts(deployment) if pins & {"", host["name"].lower()}]
-    found = list(_find_containers(deployment, plan, hosts))
+    hosts = [host for host in session.list("host", removed_null="") if pins & {"", host["name"].lower()}]
+    down = [host["name"] for host in hosts if host.get("agentState") in UNREACHABLE_STATES]
+    configs = {each.name: each.wanted.config for each in plan if each.wanted}
+    found = []
+    for host, row in _find_containers(deployment, [host for host in hosts if host["name"] not in down]):
+        if (name := project.names.get(_service_of(row))) is None:
+            if not abandons_data:
+                _check_orphan_has_no_data(host, row)
+        elif name in configs:
+            found.append(Adoptable(host, row, configs[name]))
     if not found:
-        try_ = "name the project with -p; after `docker compose down`, `up` finds named volumes without --adopt"
-        raise CliError(f"no host has containers of the Docker Compose project {project.name}", try_=try_)
+        what = f"no host has containers of these services of the Docker Compose project {project.name}"
+        if down:
+            raise CliError(what, clean(f"no answer from {', '.join(down)}"), "try again when all hosts are back")
+        try_ = "name the project with -p; if its containers are gone, `up` finds named volumes without --adopt"
+        raise CliError(what, try_=try_)
     places = {f"{each.row['Labels'][f'{LABEL_PREFIX}project']} on {each.host['name']}" for each in found}
     if len(places) > 1:
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
@@ -76,12 +88,41 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     return found
 
 
-def exemptions_for(containers: Sequence[Adoptable], *, abandons_data: bool) -> dict[str, str]:
-    """Return the query parameters that exempt `containers` from the API's check, or all if `abandons_data`."""
+def exemptions_for(
+    deployment: Deployment, plan: Sequence[PlanEntry], adopted: Sequence[Adoptable], *, abandons_data: bool
+) -> dict[str, str]:
+    """Return the query parameters that exempt Docker Compose's containers from the API's check; all if `abandons_data`.
+
+    An adoption exempts the `adopted` services, and those of the files that `plan` leaves to Docker Compose for now.
+    """
     if abandons_data:
         return {"ignoreCompose": "true"}
-    services = {f"{each.host['name']}/{each.row['Labels'][f'{LABEL_PREFIX}service']}" for each in containers}
-    return {"adopted": ",".join(sorted(services))} if services else {}
+    planned = {each.name for each in plan if each.wanted}
+    postponed = {theirs for theirs, ours in deployment.project.names.items() if ours not in planned}
+    return {"adopted": ",".join(sorted(postponed | {_service_of(each.row) for each in adopted}))} if adopted else {}
+
+
+def _check_orphan_has_no_data(host: Json, row: Json) -> None:
+    """Raise CliError if a container whose service is not in the files, perhaps after a renaming, has data."""
+    if paths := ", ".join(each["Destination"] for each in _data_mounts(row)):
+        name, service = row["Names"][0].lstrip("/"), _service_of(row)
+        try_ = (
+            f"if you have renamed the service, call it {service} again; or stop and remove that container: its named"
+            " volumes and folders can still be used then, but the data of anonymous volumes is left behind"
+        )
+        what = f"{name} on {host['name']} has data in {paths}, but the files have no service {service}"
+        raise CliError(clean(what), try_=clean(try_))
+
+
+def _service_of(row: Json) -> str:
+    return str(row["Labels"].get(f"{LABEL_PREFIX}service", ""))
+
+
+def _data_mounts(row: Json) -> Iterator[Json]:
+    """Yield the writable volumes and folders of a container in Docker's list, except system paths."""
+    for each in row.get("Mounts") or ():
+        if each["RW"] and (each["Type"] == "volume" or (each["Type"] == "bind" and not is_system_path(each["Source"]))):
+            yield each
 
 
 def _check_gets_data(container: Adoptable) -> None:
@@ -102,21 +143,13 @@ def _project_volumes(config: ServiceConfig) -> dict[str, str]:
     }
 
 
-def _reachable_hosts(deployment: Deployment) -> list[Json]:
-    rows = deployment.stack.session.list("host", removed_null="")
-    return [row for row in rows if row.get("agentState") not in UNREACHABLE_STATES]
-
-
-def _find_containers(deployment: Deployment, plan: Sequence[PlanEntry], hosts: Sequence[Json]) -> Iterator[Adoptable]:
-    """Yield Docker Compose's containers on `hosts` for the services in `plan`."""
-    project, session = deployment.project, deployment.stack.session
-    configs = {each.name: each.wanted.config for each in plan if each.wanted}
+def _find_containers(deployment: Deployment, hosts: Sequence[Json]) -> Iterator[tuple[Json, Json]]:
+    """Yield the host, and the entry in Docker's list, of each container that Docker Compose has for the project."""
+    wanted = comparable_name(deployment.project.name)
     for host in hosts:
-        for row in json.loads(_ask_docker(session, host, "GET", _LIST)):
-            config = configs.get(project.names.get(row["Labels"].get(f"{LABEL_PREFIX}service"), ""))
-            theirs = row["Labels"].get(f"{LABEL_PREFIX}project", "")
-            if config and comparable_name(theirs) == comparable_name(project.name):
-                yield Adoptable(host, row, config)
+        for row in json.loads(_ask_docker(deployment.stack.session, host, "GET", _LIST)):
+            if comparable_name(row["Labels"].get(f"{LABEL_PREFIX}project", "")) == wanted:
+                yield host, row
 
 
 def _data_left_behind(container: Adoptable) -> Iterator[tuple[str, str]]:

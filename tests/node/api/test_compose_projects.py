@@ -101,8 +101,8 @@ async def test_empty_stack_asks_no_host() -> None:
     assert (await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})).status == 201
 
 
-@pytest.mark.parametrize(("adopted", "status"), [("h3/web,h3/my_db", 201), ("h3/web", 409), ("h2/my_db", 409)])
+@pytest.mark.parametrize(("adopted", "status"), [("web,my_db", 201), ("web", 409)])
 async def test_adoption_exempts_only_the_containers_that_it_takes_over(adopted: str, status: int) -> None:
     site = site_with(ANONYMOUS, "my-shop")
     answer = await site.client.post(f"{PROJECT}/services?adopted={adopted}", SERVICE | {"name": "web"})
-    assert (answer.status, "--adopt" in str(answer.body)) == (status, False)
+    assert (answer.status, "up -d --adopt" in str(answer.body)) == (status, False)
