@@ -157,7 +157,7 @@ def check_none_silent(silent: Sequence[Host], data: str) -> None:
             "Conflict",
             f"no answer from {_names(silent)}, which may have {data}: try again when it is back; to start without any"
             f" data that is there, {_PIN}, or have an owner run"
-            f" `node host label {silent[0].name} {DATA_SEARCH_LABEL}=optional`",
+            f" `node host label {silent[0].name} {DATA_SEARCH_LABEL}=optional`, and remove that label later",
         )
 
 

@@ -459,7 +459,7 @@ class Agent:
                 "failed",
                 f"the container {other.container} outside Corral writes to {other.data}, and this one starts when that"
                 " stops: `node compose up -d --adopt` takes a Docker Compose project over; if this one only reads,"
-                f" mount it with `:ro`; the label {VOLUMES_LABEL}={SHARED} permits both, which corrupts a database",
+                f" mount it with `:ro`; if it is no second database server, give it the label {VOLUMES_LABEL}={SHARED}",
             )
 
     def _with_key(self, action: AnyAction) -> AnyAction:
