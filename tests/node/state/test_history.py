@@ -123,6 +123,12 @@ def test_exit_code_stands_once_in_its_line(stored: str) -> None:
     assert line.endswith("_1 exited with code 137: out of memory")
 
 
+def test_exit_without_a_code_is_described_in_words() -> None:
+    state = reported(running(), 1, "exited", starts=1)
+    line = describe(HistoryEventRow(state.histories[history_id("service", 1)], events(state)[-1]), state)
+    assert line.endswith("_1 exited without a result")
+
+
 def test_crash_loop_is_one_event_and_leaves_what_people_did() -> None:
     state = done(running(), UpdateService(id=1, scale=1, description="x", who="bob"), at=2000)
     before = told(state)
