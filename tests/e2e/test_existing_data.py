@@ -228,10 +228,11 @@ def test_adoption_leaves_no_data_of_a_renamed_service_or_a_dropped_mount_behind(
     shell(cluster, "h2", f"cd /run/crm; {docker_compose} up -d --wait")
     renamed, adopt = file.replace("  db:", "  database:"), "cd /run/crm; node compose up -d --adopt --here"
     try:
-        for changed, named in ((renamed, "crm-db-1"), (file.replace("/var/lib/crm:/uploads", ""), "/uploads")):
+        dropped = file.replace("/var/lib/crm:/uploads", "")
+        for changed, services, named in ((renamed, "", "crm-db-1"), (dropped, "web", "/uploads")):
             write_project(cluster, "crm", changed)
             for option in ("--plan", ""):
-                refused = shell(cluster, "h2", f"{adopt} {option}", check=False)
+                refused = shell(cluster, "h2", f"{adopt} {option} {services}", check=False)
                 assert (refused.returncode, named in refused.stderr) == (1, True), refused.stderr
         write_project(cluster, "crm", file)
         shell(cluster, "h2", f"{adopt} web")
@@ -259,7 +260,7 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         eventually(lambda: "reconnecting" in str(cluster.rows("h1", "hosts")), "h2 is down", timeout=90)
         outcomes = [shell(cluster, "h1", each, check=False) for each in (create, f"{deploy} photos up -d")]
         assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
-        shell(cluster, "h1", f"{deploy} unrelated up -d")
+        shell(cluster, "h1", f"{deploy} other up -d")
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
         shell(cluster, "h1", f"{advice}; {deploy} photos up -d; node host label h2 corral.data-search-")
     finally:
@@ -268,7 +269,7 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         cluster.start("h2")
     eventually(lambda: shell(cluster, "h1", create, check=False).returncode == 0, "h2 answers again")
     assert "r-away_db_1" in cluster.docker_names("h2")
-    for stack in ("away", "photos", "unrelated"):
+    for stack in ("away", "photos", "other"):
         cluster.node("h1", "stack", "rm", stack, "--yes")
 
 
