@@ -67,6 +67,7 @@ deleted, because they may be good ones whose markers a user has removed.
 """
 MAX_OUTPUT_TAIL_BYTES = 300
 """How much of the end of the pre-backup command's output is kept for an error message."""
+LOCKED = "waiting for a lock on the repository; that of a failed host expires after 30 minutes"
 NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
 """Advice for when this host cannot safely back up a volume while its containers run."""
 
@@ -153,8 +154,10 @@ class VolumeTaskRun:
     _earlier: _EarlierSnapshots = field(default_factory=_EarlierSnapshots)
     _attempt: int = 0
     """How often the containers were paused or stopped in vain."""
-    _optional_step: trio.CancelScope = field(default_factory=trio.CancelScope)
-    """The scope of the latest step that `give_way` may end."""
+    _lock_wait: trio.CancelScope = field(default_factory=trio.CancelScope)
+    """The scope of the latest wait for the repository's lock before a copy."""
+    _housekeeping: trio.CancelScope = field(default_factory=trio.CancelScope)
+    """The scope in which old snapshots are removed, after the backup is complete."""
 
     async def run(self) -> str:
         """Run the task and return a summary of what was done."""
@@ -165,13 +168,25 @@ class VolumeTaskRun:
         await (self._back_up() if self.task.operation == "backup" else self._restore())
         return "; ".join(self._results)
 
-    def give_way(self) -> None:
-        """Cut this backup short where that is harmless, so that a waiting restore can start sooner.
+    def give_way(self, waiting: VolumeTask) -> None:
+        """Cut this backup short where that is harmless, so that the `waiting` task can start sooner.
 
-        A backup that still waits for the repository's lock fails. A backup that is already removing old snapshots skips
-        the rest of that and succeeds. Copying data is never interrupted.
+        For a restore, a backup that still waits for the repository's lock fails, and one that is removing old snapshots
+        leaves that to the next backup and succeeds. For any other task it does the latter only if it has met a lock,
+        which may be a failed host's. Copying data is never interrupted.
         """
-        self._optional_step.cancel()
+        if waiting.operation == "restore":
+            self._lock_wait.cancel()
+        if waiting.operation == "restore" or self.progress == LOCKED:
+            self._housekeeping.cancel()
+
+    async def _run_with_lock(self, *words: str) -> bytes:
+        """Run a restic command, and show in `progress` if it has to wait for a lock."""
+
+        def show() -> None:
+            self.progress = LOCKED
+
+        return await self.restic.run(*words, timeout=STEP_TIMEOUT, on_locked=show)
 
     async def _back_up(self) -> None:
         places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}
@@ -189,7 +204,7 @@ class VolumeTaskRun:
             await self._save_quiesced(places, parents, since)
             series = dict.fromkeys(places, SCHEDULED)
         await self._commit()
-        with trio.CancelScope() as self._optional_step:
+        with trio.CancelScope() as self._housekeeping:
             await self._forget_temporary()
             for volume, tag in series.items() if self.task.keep else ():
                 await self._forget_old(volume, tag)
@@ -225,8 +240,8 @@ class VolumeTaskRun:
         """
         self.progress = "opening the repository"
         tags = (word for each in (TAG, PRECOPY) for word in ("--tag", f"{each},{self._environment_tag}"))
-        with trio.CancelScope() as self._optional_step:
-            listing = await self.restic.run("snapshots", "--json", "--host", self._host, *tags, timeout=STEP_TIMEOUT)
+        with trio.CancelScope() as self._lock_wait:
+            listing = await self._run_with_lock("snapshots", "--json", "--host", self._host, *tags)
             self._earlier = await self.offload(_read_earlier_snapshots, listing)
             return
         raise ResticError("it was still waiting for the repository, and a restore had to go first: run it again")
@@ -359,9 +374,9 @@ class VolumeTaskRun:
             torn = self._earlier.torn.get(volume.title, ())
             retag = ("tag", "--remove", f"{SCHEDULED},{PARTIAL}", "--add", TORN)
             for start in range(0, len(torn), MAX_SNAPSHOT_IDS):
-                await self.restic.run(*retag, *torn[start : start + MAX_SNAPSHOT_IDS], timeout=STEP_TIMEOUT)
+                await self._run_with_lock(*retag, *torn[start : start + MAX_SNAPSHOT_IDS])
             for each in (series, TORN) if torn else (series,):
-                await self.restic.run(*words, *self._selection(volume, each), timeout=STEP_TIMEOUT)
+                await self._run_with_lock(*words, *self._selection(volume, each))
         except ResticError as error:  # As in a repository that allows no deletions.
             self._results.append(f"old snapshots stay: {error}")
 

@@ -202,11 +202,12 @@ class VolumeBackups:
         return outcome
 
     async def _watch(self, copy: VolumeTaskRun, scope: trio.CancelScope) -> None:
-        """Report the progress, end a task that was canceled, and keep a backup from delaying a restore needlessly."""
+        """Report the progress, end a task that was canceled, and keep a backup from delaying others needlessly."""
         while True:
             await trio.sleep(PROGRESS_INTERVAL)
-            if any(each.operation == "restore" for each in self._open_tasks(copy.task.host_id)):
-                copy.give_way()
+            for each in self._open_tasks(copy.task.host_id):
+                if each.id != copy.task.id:
+                    copy.give_way(each)
             row = self.replica.state.volume_tasks.get(copy.task.id)
             if row is None or row.finished is not None or not self.is_current():
                 scope.cancel()

@@ -128,11 +128,13 @@ class Restic:
         on_line: Callable[[bytes], None] | None = None,
         most_bytes: int = MAX_OUTPUT,
         waits_for_lock: bool = True,
+        on_locked: Callable[[], None] = lambda: None,
     ) -> bytes:
         """Run restic with the arguments `words`, and return its output or stream it to `on_line`.
 
         A locked repository is retried within `timeout` seconds, or raises RepositoryLockedError if `waits_for_lock` is
-        false. Raises ResticError on failure, on timeout, or if the output exceeds `most_bytes`.
+        false. `on_locked` is called before each retry. Raises ResticError on failure, on timeout, or if the output
+        exceeds `most_bytes`.
         """
         with trio.move_on_after(timeout):
             while True:
@@ -142,6 +144,7 @@ class Restic:
                 except RepositoryLockedError:
                     if not waits_for_lock:
                         raise
+                on_locked()
                 await self._run_once(("unlock",), b"", None, ProgramOutput())  # Only the locks of dead processes.
                 await trio.sleep(LOCK_RETRY)
         reason = _reason(output.stderr[-MAX_ERRORS:]) or f"is {self.location} reachable, and not locked?"

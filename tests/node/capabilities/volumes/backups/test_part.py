@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from node.capabilities.volumes.backups import copying
 from node.capabilities.volumes.backups.change_tracking import flush, mark_changed
+from node.capabilities.volumes.backups.copying import LOCKED
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
@@ -33,6 +34,7 @@ from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
 from node.ports import EngineError, EngineVolume, MountingContainer
+from node.runtime.processes import open_program
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
@@ -323,6 +325,19 @@ async def test_a_restore_waits_neither_for_a_lock_nor_for_a_backup_that_does(sit
         finally:
             lock.release()
         assert "a restore had to go first" in (await site.ends(backup)).message
+
+
+async def test_a_backup_does_not_wait_for_housekeeping_that_another_lock_blocks(site: Site) -> None:
+    # A backup of input that never comes holds a shared lock, like one whose host has died.
+    words = ["restic", "--no-cache", "-r", site.restic.location, "backup", "--stdin"]
+    variables = {**os.environ, "RESTIC_PASSWORD": PASSWORD}
+    async with open_program(words, stop_signal=signal.SIGINT, env=variables), site.daemon():
+        await until(lambda: any(Path(site.restic.location).glob("locks/*")))
+        scheduled = site.replica.apply(task(keep={"last": 1})).id
+        await until(lambda: LOCKED in site.replica.state.volume_tasks[scheduled].message)
+        assert not (await site.does(uuid="by hand")).has_failed
+        assert not (await site.ends(scheduled)).has_failed
+    assert len(await whole_snapshots(site)) == 2
 
 
 @pytest.mark.tier(4)
