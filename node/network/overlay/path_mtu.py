@@ -5,8 +5,9 @@ The probes are pings to a peer's overlay address. They ignore the MTU of the rou
 
 import secrets
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -37,17 +38,33 @@ async def measure_paths(gateways: Iterable[str], tunnel_mtu: int) -> dict[str, i
 
 async def _measure(address: str, sizes: Sequence[int]) -> int:
     """Return the largest of the descending `sizes` that is answered, or 0.  A healthy path costs one packet."""
-    nonce, best = secrets.token_bytes(12), 0
     with trio.socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as raw:
         forbid_fragments(raw)
         await raw.connect((address, 0))
-        for tried in (sizes[:1], *[sizes] * ATTEMPTS):
-            with trio.move_on_after(REPLY_TIMEOUT):
-                for size in [each for each in tried if each > best]:
-                    with suppress(OSError):  # An ICMP error for an earlier probe.
-                        await raw.send(echo_request(nonce, size))
-                while best < sizes[0]:
-                    best = max(best, await _next_reply_size(raw, nonce, sizes))
+        return await search_sizes(sizes, partial(_probe, raw, secrets.token_bytes(12)))
+
+
+async def search_sizes(sizes: Sequence[int], probe: Callable[[Sequence[int]], Awaitable[int]]) -> int:
+    """Return the largest of the descending `sizes` that gets through, or 0; `probe` does that for a single attempt.
+
+    A size is too large only if it has failed ATTEMPTS times after a smaller one got through. Earlier losses prove
+    nothing: the tunnel may have come up in the middle of an attempt.
+    """
+    best, failures = await probe(sizes[:1]), 0
+    while best < sizes[0] and failures < ATTEMPTS:
+        answered = await probe([each for each in sizes if each > best])
+        best, failures = (answered, 0) if answered else (best, failures + 1)
+    return best
+
+
+async def _probe(raw: trio.socket.SocketType, nonce: bytes, sizes: Sequence[int]) -> int:
+    best = 0
+    with trio.move_on_after(REPLY_TIMEOUT):
+        for size in sizes:
+            with suppress(OSError):  # An ICMP error for an earlier probe.
+                await raw.send(echo_request(nonce, size))
+        while best < sizes[0]:
+            best = max(best, await _next_reply_size(raw, nonce, sizes))
     return best
 
 
