@@ -13,7 +13,6 @@ from node.config import VERSION
 from node.consensus.driver import Consensus
 from node.membership.local_identity import LocalIdentity
 from node.model import Host, HostFacts, RefusedError, host_of_node
-from node.model.features import without_new_fields
 from node.model.hosts import ANY_PROJECT
 from node.parts import Part
 from node.ports import ComposeContainer, Engine, EngineError, EngineVersion, Unavailable
@@ -78,7 +77,7 @@ class HostReporter:
         facts = _facts(await self.engine.version(), await self.machine.hardware(), *self.overlay_facts())
         projects = _projects_with_data(await self.engine.list_compose_containers())
         facts = msgspec.structs.replace(facts, compose_projects=projects)
-        wanted = _updated_host(host, identity, without_new_fields(facts, state.feature_level))
+        wanted = _updated_host(host, identity, facts)
         if wanted != host:
             await self.consensus.submit(
                 ReportHost(
