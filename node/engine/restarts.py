@@ -1,6 +1,6 @@
 """Detects restarts of Docker, and records which containers had exited with 0 before the latest one.
 
-No times are compared, since a host's clock may be set back at any moment, and often is by a reboot. Instead, each
+Times are unreliable, since a host's clock may be set back at any moment, and often is by a reboot. Instead, each
 incarnation of Docker (one run of dockerd) gets an id. The exits that exist when a new id is first seen are inherited
 from earlier incarnations. node.plan.host.interrupted says why they matter.
 
@@ -9,8 +9,10 @@ All calls block, and raise the errors of Docker's client.
 
 import logging
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 
 import docker
@@ -36,8 +38,8 @@ class _Incarnation(msgspec.Struct, frozen=True):
 class RestartDetector:
     """Keeps the inherited exits of Docker's current incarnation in the file `path`, so that they outlast the daemon.
 
-    Without that file, as after an upgrade from 0.4, no exit counts as inherited. `host_root` is where this process sees
-    the host's files.
+    Only without that file, as after an upgrade from 0.4, is the time of each exit compared with Docker's start.
+    `host_root` is where this process sees the host's files.
     """
 
     def __init__(self, path: Path, host_root: Path) -> None:
@@ -53,9 +55,10 @@ class RestartDetector:
         Call this before any container is started, too: otherwise its exit could be taken for an inherited one.
         """
         with self._lock:
-            current = _read_incarnation_id(client, self._host_root)
+            current, started = _read_incarnation(client, self._host_root)
             if self._known is None or self._known.id != current:
-                self._known = _Incarnation(current, dict(_clean_exits(client)) if self._known else {})
+                exits = {each: at for each, at in _clean_exits(client) if self._known or at < started}
+                self._known = _Incarnation(current, exits)
                 try:
                     write_private(self._path, msgspec.json.encode(self._known))
                 except OSError as error:
@@ -63,17 +66,19 @@ class RestartDetector:
             return self._known.inherited_exits
 
 
-def _read_incarnation_id(client: docker.APIClient, host_root: Path) -> str:
-    """Return a text that changes when Docker restarts; its API has no such field.
+def _read_incarnation(client: docker.APIClient, host_root: Path) -> tuple[str, float]:
+    """Return a text that changes when Docker restarts, and its start in Unix milliseconds; its API has no such fields.
 
     Docker creates its default network anew at each start, unless containers have survived the restart (`live-restore`),
     and then it has stopped none. With `--bridge=none` its PID file tells, and the boot id is the last resort.
     """
     with suppress(docker.errors.NotFound):
-        return str(client.inspect_network("bridge")["Id"])
+        bridge = client.inspect_network("bridge")
+        return bridge["Id"], datetime.fromisoformat(bridge["Created"]).timestamp() * 1000
     with suppress(OSError):
-        return str(on_host(PID_FILE, host_root).stat().st_mtime_ns)
-    return BOOT_ID.read_text()
+        written = on_host(PID_FILE, host_root).stat().st_mtime_ns
+        return str(written), written / 1e6
+    return BOOT_ID.read_text(), (time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)) * 1000
 
 
 def _clean_exits(client: docker.APIClient) -> Iterator[tuple[str, int]]:

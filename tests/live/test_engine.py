@@ -111,19 +111,26 @@ async def test_only_exits_from_before_a_restart_of_docker_are_inherited(lab: Lab
         stop_engine(lab.space("h1"))
         start_engine(lab.space("h1"), lab.environment("h1"), has_bridge=has_bridge)
 
-    said = {"command": ("sh", "-c", 'trap "exit 0" TERM; sleep 9999 & wait')}
+    async def start(engine: DockerEngine, external_id: str) -> None:
+        await engine.start(external_id)
+        docker(lab, "exec", external_id, "sh", "-c", "until [ -e /ready ]; do sleep 0.1; done")
+
+    said = {"command": ("sh", "-c", 'trap "exit 0" TERM; touch /ready; sleep 9999 & wait')}
     if not has_bridge:
         restart_docker(has_bridge=False)
     async with client_of(lab) as engine:
         ids = [await engine.create(spec_of("busybox:latest", name, CLUSTER, said=said)) for name in ("r-old", "r-new")]
         try:
-            await engine.start(ids[0])
+            await start(engine, ids[0])
             restart_docker(has_bridge=has_bridge)
-            await engine.start(ids[1])
+            await start(engine, ids[1])
             await engine.stop(ids[1], 5)
             exits = {each.external_id: each.finished for each in await engine.list_containers() if each.exit_code == 0}
             async with client_of(lab) as next_daemon:
                 assert (len(exits), await next_daemon.inherited_exits()) == (2, {ids[0]: exits[ids[0]]})
+            (lab.layout.folder / "docker-start").unlink()
+            async with client_of(lab) as upgraded_daemon:
+                assert await upgraded_daemon.inherited_exits() == {ids[0]: exits[ids[0]]}
         finally:
             for each in ids:
                 await engine.remove(each)

@@ -57,6 +57,9 @@ class FakeClient:
     def info(self) -> dict[str, str]:
         return {}
 
+    def inspect_network(self, name: str) -> dict[str, str]:
+        return {"Id": "b" * 64, "Created": "2026-01-01T01:00:00.123456789+01:00"}
+
     def networks(self, names: list[str]) -> list[dict[str, Any]]:
         return [self.network] if self.network else []
 

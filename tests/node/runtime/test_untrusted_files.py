@@ -14,6 +14,7 @@ OWN_FILES = {
     "anonymous_volumes.py": 2,
     "own_containers.py": 1,
     "pulled.py": 1,
+    "restarts.py": 2,
     "rsync.py": 1,
     "secret_folder.py": 4,
     "project_mounts.py": 6,
