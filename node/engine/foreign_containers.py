@@ -4,7 +4,7 @@ All functions block. Nothing here changes a container.
 """
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -12,28 +12,27 @@ from typing import Any
 import docker
 import docker.errors
 
+from node.engine.listed_containers import COMPOSE_PREFIX, compose_label, data_mounts, is_from_compose, name_of
 from node.engine.processes import ContainerProcess, find_processes
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import on_host
 from node.ports import ComposeContainer, ForeignWriter
-from node.state.resources.volumes import MAX_TRACKED_MOUNTS, is_folder, is_within, read_mounts
+from node.state.resources.volumes import MAX_TRACKED_MOUNTS, is_folder, is_within
 from node.state.rules.databases import SERVER_PROGRAMS, database_kind, find_data_directory, locate_in_mounts, server_in
-
-_COMPOSE = "com.docker.compose."
-"""The prefix of the labels that Docker Compose gives its containers."""
 
 
 def list_compose_containers(client: docker.APIClient) -> list[ComposeContainer]:
     """Return Docker Compose's containers, running or not. Those of `docker compose run` are left out."""
     return [
         ComposeContainer(
-            name=_name_of(row),
-            project=row["Labels"].get(f"{_COMPOSE}project", ""),
-            service=row["Labels"].get(f"{_COMPOSE}service", ""),
+            name=name_of(row),
+            project=compose_label(row, "project"),
+            service=compose_label(row, "service"),
             is_running=row["State"] in ("running", "paused", "restarting"),
-            data=dict([*_written_by(row)][:MAX_TRACKED_MOUNTS]),
+            data={source: path for path, source in [*data_mounts(row).items()][:MAX_TRACKED_MOUNTS]},
         )
-        for row in client.containers(all=True, filters={"label": f"{_COMPOSE}oneoff=False"})
+        for row in client.containers(all=True, filters={"label": f"{COMPOSE_PREFIX}project"})
+        if is_from_compose(row)
     ]
 
 
@@ -47,28 +46,16 @@ def find_foreign_writer(
     `host_root` is where this process sees the host's files.
     """
     foreign = (row for row in client.containers() if (row.get("Labels") or {}).get(OWNER_LABEL) != cluster_id)
-    writers = [row for row in foreign if any(_written_by(row))]
+    writers = [row for row in foreign if data_mounts(row)]
     servers = find_processes(SERVER_PROGRAMS) if writers else set()
     for row in writers:
-        common = [source for source, _ in _written_by(row) if source in names]
+        common = [source for source in data_mounts(row).values() if source in names]
         for source, rest in () if common else _data_directories(client, row, servers):
             directory = _real_path(client, source, host_root) + rest
             common += (name for name in names if is_within(directory, [_real_path(client, name, host_root)]))
         if common:
-            return ForeignWriter(_name_of(row), common[0])
+            return ForeignWriter(name_of(row), common[0])
     return None
-
-
-def _name_of(row: Mapping[str, Any]) -> str:
-    return "".join(row["Names"][:1]).lstrip("/")
-
-
-def _written_by(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the volume or folder, and the path in the container, of each writable mount except system paths."""
-    for each in row.get("Mounts") or ():
-        if each["RW"] and each["Type"] in ("volume", "bind"):
-            for source, _ in read_mounts([f"{each.get('Name') or each['Source']}:/a"]):
-                yield source, each["Destination"]
 
 
 def _data_directories(
@@ -79,7 +66,7 @@ def _data_directories(
     PostgreSQL, MySQL and Redis change into their data directory, so their processes tell it, whatever script has
     started them. The container's configuration tells that of MongoDB, and of a server that has yet to start.
     """
-    mounts = {target: source for source, target in _written_by(row)}
+    mounts = data_mounts(row)
     running = [each for each in servers if each.external_id == row["Id"]]
     found = [locate_in_mounts(each.working_directory, mounts) for each in running]
     command = running[0].program if running else row.get("Command") or ""

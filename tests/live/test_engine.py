@@ -16,7 +16,7 @@ from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
 from node.engine.project_mounts import _decrypt
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
-from node.plan.host.spec import OVERLAY_NETWORK, render_spec
+from node.plan.host.spec import CLUSTER_LABEL, OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
 from node.runtime.untrusted_files import HEAD_BYTES
 from node.state.resources.addresses import gateway_of
@@ -636,3 +636,15 @@ async def test_engine_that_is_stopped_is_unavailable_and_found_again(engine: Doc
     finally:
         await trio.to_thread.run_sync(lab.start, "h1")
     assert await engine.list_containers() == ()
+
+
+async def test_own_container_with_the_labels_of_docker_compose_is_no_project(engine: DockerEngine, lab: Lab) -> None:
+    labels = [f"--label=com.docker.compose.{each}" for each in ("project=shop", "service=db", "oneoff=False")]
+    mounts = ("-v", "/var/lib/shop/:/data", "-v", "/var/log:/logs", "-v", "/var/lib/config:/config:ro")
+    docker(lab, "create", "--name=theirs", *labels, *mounts, "busybox")
+    docker(lab, "create", "--name=ours", *labels, f"--label={CLUSTER_LABEL}={CLUSTER}", *mounts, "busybox")
+    try:
+        found = [(each.name, each.project, each.data) for each in await engine.list_compose_containers()]
+        assert found == [("theirs", "shop", {"/var/lib/shop": "/data"})]
+    finally:
+        docker(lab, "rm", "theirs", "ours")

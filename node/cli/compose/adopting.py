@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import urlencode
 
 from node.cli.compose.deployment import Deployment
 from node.cli.crashes import fails_to_start
@@ -22,6 +21,7 @@ from node.cli.output import clean
 from node.cli.session import ApiSession
 from node.compose.pinning import host_of
 from node.compose.plan import PlanEntry
+from node.engine.listed_containers import compose_label, data_mounts, is_from_compose, name_of
 from node.model import ServiceConfig
 from node.state.resources.volumes import comparable_name, is_system_path, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
@@ -30,10 +30,8 @@ from node.state.units import launches_of
 
 Json = dict[str, Any]
 
-LABEL_PREFIX = "com.docker.compose."
 DOCKER_TIMEOUT = 30.0
 """Seconds to wait for Docker's response. A stop has no limit here, because Docker applies the container's own."""
-_LIST = "/containers/json?" + urlencode({"all": 1, "filters": json.dumps({"label": [f"{LABEL_PREFIX}oneoff=False"]})})
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +47,7 @@ class Adoptable:
 
     @property
     def title(self) -> str:
-        return clean(f"{self.row['Names'][0].lstrip('/')} on {self.host['name']}")
+        return clean(f"{name_of(self.row)} on {self.host['name']}")
 
 
 def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool) -> list[Adoptable]:
@@ -80,7 +78,7 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
             raise CliError(what, clean(f"no answer from {', '.join(down)}"), "try again when all hosts are back")
         try_ = "name the project with -p; if its containers are gone, `up` finds named volumes without --adopt"
         raise CliError(what, try_=try_)
-    places = {f"{each.row['Labels'][f'{LABEL_PREFIX}project']} on {each.host['name']}" for each in found}
+    places = {f"{compose_label(each.row, 'project')} on {each.host['name']}" for each in found}
     if len(places) > 1:
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
     for each in () if abandons_data else found:
@@ -104,8 +102,8 @@ def exemptions_for(
 
 def _check_orphan_has_no_data(host: Json, row: Json) -> None:
     """Raise CliError if a container whose service is not in the files, perhaps after a renaming, has data."""
-    if paths := ", ".join(each["Destination"] for each in _data_mounts(row)):
-        name, service = row["Names"][0].lstrip("/"), _service_of(row)
+    if paths := ", ".join(data_mounts(row)):
+        name, service = name_of(row), _service_of(row)
         try_ = (
             f"if you have renamed the service, call it {service} again; or stop and remove that container: its named"
             " volumes and folders can still be used then, but the data of anonymous volumes is left behind"
@@ -115,14 +113,7 @@ def _check_orphan_has_no_data(host: Json, row: Json) -> None:
 
 
 def _service_of(row: Json) -> str:
-    return str(row["Labels"].get(f"{LABEL_PREFIX}service", ""))
-
-
-def _data_mounts(row: Json) -> Iterator[Json]:
-    """Yield the writable volumes and folders of a container in Docker's list, except system paths."""
-    for each in row.get("Mounts") or ():
-        if each["RW"] and (each["Type"] == "volume" or (each["Type"] == "bind" and not is_system_path(each["Source"]))):
-            yield each
+    return compose_label(row, "service")
 
 
 def _check_gets_data(container: Adoptable) -> None:
@@ -147,8 +138,8 @@ def _find_containers(deployment: Deployment, hosts: Sequence[Json]) -> Iterator[
     """Yield the host, and the entry in Docker's list, of each container that Docker Compose has for the project."""
     wanted = comparable_name(deployment.project.name)
     for host in hosts:
-        for row in json.loads(_ask_docker(deployment.stack.session, host, "GET", _LIST)):
-            if comparable_name(row["Labels"].get(f"{LABEL_PREFIX}project", "")) == wanted:
+        for row in json.loads(_ask_docker(deployment.stack.session, host, "GET", "/containers/json?all=1")):
+            if is_from_compose(row) and comparable_name(compose_label(row, "project")) == wanted:
                 yield host, row
 
 
