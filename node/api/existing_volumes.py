@@ -17,6 +17,8 @@ from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import (
+    MAX_NAME,
+    MOVE_LABEL,
     SHARED_SETTING,
     comparable_name,
     is_folder,
@@ -26,6 +28,7 @@ from node.state.resources.volumes import (
     shared_folders,
 )
 from node.state.rules.affinity import allows_host, is_global, pinned_host
+from node.state.rules.databases import untracked_data_directory
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
@@ -62,13 +65,14 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     the outcome tells which paths a host has.
 
     Raises ApiError if a host that could have the data is down or does not answer, if the data's home is
-    ambiguous, or if a volume exists only in another spelling.
+    ambiguous, if a volume exists only in another spelling, or if a database's folder could not be tracked.
     """
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
     shared = shared_folders(call.state.settings)
     wanted: dict[int, dict[str, _Unit]] = {}
     async for unit in with_checkpoints(_units_in(call.state, command)):
+        _check_data_is_tracked(unit)
         for name in (name for each in unit.launches for name in local_data(each)):
             is_exempt_folder = is_folder(name) and (not is_privileged or is_within(name, shared))
             if not (is_exempt_folder or ANONYMOUS_VOLUME.match(name)):
@@ -78,6 +82,17 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     for environment_id, units in wanted.items():
         for name, host_ids in (await _find_homes(call, environment_id, units, is_privileged=is_privileged)).items():
             await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(host_ids))))
+
+
+def _check_data_is_tracked(unit: _Unit) -> None:
+    """Raise ApiError if a database reaches its data directory only through the mount of a system folder."""
+    if folder := next(filter(None, map(untracked_data_directory, unit.launches)), None):
+        raise ApiError(
+            "InvalidOption",
+            f"a database would keep its data in {folder[:MAX_NAME]} through the mount of a system folder, which Corral"
+            " neither backs up nor protects from a second server: mount the data directory itself; if the data is"
+            f" disposable, add the label {MOVE_LABEL}=always",
+        )
 
 
 def _follows_data(launches: Sequence[LaunchConfig]) -> bool:

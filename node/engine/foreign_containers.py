@@ -12,7 +12,14 @@ from typing import Any
 import docker
 import docker.errors
 
-from node.engine.listed_containers import COMPOSE_PREFIX, compose_label, data_mounts, is_from_compose, name_of
+from node.engine.listed_containers import (
+    COMPOSE_PREFIX,
+    compose_label,
+    data_mounts,
+    is_from_compose,
+    name_of,
+    writable_mounts,
+)
 from node.engine.processes import ContainerProcess, find_processes
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import on_host
@@ -46,12 +53,12 @@ def find_foreign_writer(
     `host_root` is where this process sees the host's files.
     """
     foreign = (row for row in client.containers() if (row.get("Labels") or {}).get(OWNER_LABEL) != cluster_id)
-    writers = [row for row in foreign if data_mounts(row)]
+    writers = [row for row in foreign if writable_mounts(row)]
     servers = find_processes(SERVER_PROGRAMS) if writers else set()
     for row in writers:
         common = [source for source in data_mounts(row).values() if source in names]
         for source, rest in () if common else _data_directories(client, row, servers):
-            directory = _real_path(client, source, host_root) + rest
+            directory = _real_path(client, source, host_root).rstrip("/") + rest
             common += (name for name in names if is_within(directory, [_real_path(client, name, host_root)]))
         if common:
             return ForeignWriter(name_of(row), common[0])
@@ -66,7 +73,7 @@ def _data_directories(
     PostgreSQL, MySQL and Redis change into their data directory, so their processes tell it, whatever script has
     started them. The container's configuration tells that of MongoDB, and of a server that has yet to start.
     """
-    mounts = data_mounts(row)
+    mounts = writable_mounts(row)
     running = [each for each in servers if each.external_id == row["Id"]]
     found = [locate_in_mounts(each.working_directory, mounts) for each in running]
     command = running[0].program if running else row.get("Command") or ""

@@ -181,6 +181,7 @@ def test_database_goes_to_its_folder_and_waits_for_the_server_that_runs_there(cl
     ("name", "mount"),
     [
         ("parent", "-v /var/lib/parent:/pg -e PGDATA=/pg/data"),
+        ("system", "-v /var/lib:/host -e PGDATA=/host/system/data"),
         ("link", "-v /var/lib/link/alias:/var/lib/postgresql/data"),
         ("bound", "-v bound:/var/lib/postgresql/data"),
     ],

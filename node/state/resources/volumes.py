@@ -171,11 +171,11 @@ def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
     return ((name, writes) for name, _, writes in mounts_with_targets(mounts))
 
 
-def mounts_with_targets(mounts: Iterable[str]) -> Iterator[tuple[str, str, bool]]:
-    """Yield (source, path in the container, is writable) for each mount, except system paths."""
+def mounts_with_targets(mounts: Iterable[str], *, with_system: bool = False) -> Iterator[tuple[str, str, bool]]:
+    """Yield (source, path in the container, is writable) for each mount; system paths only if `with_system`."""
     for source, target, *options in (each.split(":") for each in mounts if ":" in each):
         name = _normal(source) if is_folder(source) else source
-        if not is_folder(name) or not is_system_path(name):
+        if with_system or not is_folder(name) or not is_system_path(name):
             yield name, _normal(target), "ro" not in "".join(options).split(",")
 
 

@@ -7,8 +7,9 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from posixpath import normpath
 
+from node.model import LaunchConfig
 from node.model.images import split_image
-from node.state.resources.volumes import is_within
+from node.state.resources.volumes import is_folder, is_system_path, is_within, may_lose_data, mounts_with_targets
 
 MAX_COMMAND_CHARS = 2048
 """How much of a command is searched for a database server."""
@@ -65,6 +66,22 @@ def find_data_directory(
         return found
     name = mounts.get(_likely_data_mount(mounts, command))
     return None if name is None else (name, "")
+
+
+def untracked_data_directory(launch: LaunchConfig) -> str | None:
+    """Return the host's folder in which a database keeps its data, if it mounts only a system folder above that.
+
+    Mounts such as `/var/lib` do not count as data, so nothing would keep that server on its host, or a second one off.
+    """
+    command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+    kind = "postgres" if "PGDATA" in launch.environment else server_in(command) or database_kind(launch.image)
+    if kind is None or may_lose_data(launch):
+        return None
+    listed = mounts_with_targets(launch.data_volumes, with_system=True)
+    mounts = {target: name for name, target, writes in listed if writes}
+    source, rest = find_data_directory(kind, command, launch.environment, mounts) or ("", "")
+    folder = source.rstrip("/") + rest
+    return folder if rest and is_folder(source) and is_system_path(source) and not is_system_path(folder) else None
 
 
 def locate_in_mounts(path: str, mounts: Mapping[str, str]) -> tuple[str, str] | None:

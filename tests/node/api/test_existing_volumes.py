@@ -255,3 +255,22 @@ async def test_other_spelling_that_the_cluster_owns_or_uses_is_not_left_behind(i
 
 async def test_request_works_as_before_until_all_hosts_are_upgraded() -> None:
     assert (await Site(3, state=with_stack(grown(3, feature_level=4))).create()).status == 201
+
+
+@pytest.mark.parametrize(
+    ("launch", "refused_folder"),
+    [
+        ({"dataVolumes": ["/var/lib:/var/lib"]}, "/var/lib/postgresql/data"),
+        ({"imageUuid": "docker:own", "dataVolumes": ["/:/host"], "environment": {"PGDATA": "/host/pg"}}, "/pg"),
+        ({"imageUuid": "docker:own", "dataVolumes": ["/var:/v"], "command": ["mysqld", "--datadir=/v/a"]}, "/var/a"),
+        ({"dataVolumes": ["/:/host", "/pg:/host/pg"], "environment": {"PGDATA": "/host/pg"}}, None),
+        ({"dataVolumes": ["/dev/shm:/var/lib/postgresql"]}, None),
+        ({"imageUuid": "docker:monitor", "dataVolumes": ["/var/lib:/var/lib"]}, None),
+    ],
+)
+async def test_database_may_not_keep_its_data_below_a_mounted_system_folder(
+    launch: dict[str, Any], refused_folder: str | None
+) -> None:
+    answer = await Site().create(**launch)
+    is_named = f"its data in {refused_folder} " in str(answer.body)
+    assert (answer.status, is_named) == ((422, True) if refused_folder else (201, False))
