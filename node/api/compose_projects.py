@@ -14,7 +14,7 @@ from node.api.calls.call import Call
 from node.api.existing_volumes import check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import Host, LaunchConfig, ServiceConfig, Stack
+from node.model import Host, LaunchConfig, ServiceConfig
 from node.model.hosts import ANY_PROJECT
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
@@ -39,16 +39,14 @@ class _Creation(NamedTuple):
     environment_id: int
     stack: str
     services: Sequence[ServiceConfig]
-    are_first: bool
-    """Whether the stack has no services yet.  Then all containers of the project count, so that none is created."""
 
 
 async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_privileged: bool) -> None:
     """Raise ApiError if Docker Compose has a container with data for a service that `command` creates.
 
-    A running container of the project always counts, since its service may have been renamed. A stopped one does not
-    if the cluster has taken over all its data, and its successor mounts that. Only a caller who `is_privileged` is told
-    the container's host and data.
+    Every container of the project counts, since its service may have been renamed. Only a stopped one is exempt, if the
+    cluster has taken over all its data, and its successor mounts that. Only a caller who `is_privileged` is told the
+    container's host and data.
     """
     if call.query.get(IGNORE_COMPOSE) == "true" or call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
@@ -65,7 +63,7 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     found = ((host, each) for host in hosts for each in replies.get(host.id, ()) if each.service not in adopted)
     async for host, each in with_checkpoints(found):
         is_replaced = comparable_name(each.service) in names
-        is_unknown = (is_replaced or new.are_first) and not set(_data_on(call, host)).issuperset(each.data)
+        is_unknown = not set(_data_on(call, host)).issuperset(each.data)
         if each.is_running or is_unknown or (is_replaced and not mounted.issuperset(each.data)):
             message = _describe(host, each, is_adopting=ADOPTED in call.query)
             raise ApiError("Conflict", message if is_privileged else _describe_briefly(new.stack))
@@ -85,20 +83,15 @@ def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
     """Return the services that a command creates from compose files; None if there are none."""
     match command:
         case c.CreateStack() if command.services:
-            return _Creation(command.environment_id, command.name, command.services, are_first=True)
+            return _Creation(command.environment_id, command.name, command.services)
         case c.CreateService() if HASH in command.launch.labels and (stack := call.state.stacks.get(command.stack_id)):
-            return _addition_to(call, stack, [command])
+            return _Creation(stack.environment_id, stack.name, [command])
         case c.UpgradeStack() if command.services and (stack := call.state.stacks.get(command.id)):
-            return _addition_to(call, stack, command.services)
+            return _Creation(stack.environment_id, stack.name, command.services)
         case c.DeployRelease() if command.upgrade is not None:
             return _creation_in(call, command.upgrade)
         case _:
             return None
-
-
-def _addition_to(call: Call, stack: Stack, services: Sequence[ServiceConfig]) -> _Creation:
-    are_first = all(each.removed is not None for each in call.index.services_of_stack.get(stack.id, ()))
-    return _Creation(stack.environment_id, stack.name, services, are_first)
 
 
 def _has_undeclared_data(launch: LaunchConfig) -> bool:

@@ -240,6 +240,9 @@ def test_adoption_leaves_no_data_of_a_renamed_service_or_a_dropped_mount_behind(
         assert "crm-db-1" in shell(cluster, "h2", "cd /run/crm; node compose up -d", check=False).stderr
         running = shell(cluster, "h2", "docker ps -f name=crm --format '{{.Names}}'").stdout.split()
         assert sorted(running) == ["crm-db-1", "r-crm_web_1"]
+        write_project(cluster, "crm", renamed)
+        refused = shell(cluster, "h2", "docker stop crm-db-1; cd /run/crm; node compose up -d --here", check=False)
+        assert (refused.returncode, "crm-db-1" in refused.stderr) == (1, True), refused.stderr
     finally:
         cluster.node("h1", "stack", "rm", "crm", "--yes", check=False)
         shell(cluster, "h2", f"cd /run/crm; {docker_compose} down -v --remove-orphans")

@@ -45,8 +45,8 @@ async def test_each_way_to_deploy_the_project_is_refused_until_the_caller_insist
     assert (await site.client.post(f"{PROJECT}/{path}ignoreCompose=true", body)).status < 300
 
 
-@pytest.mark.parametrize("change", [{"project": "blog"}, {"service": "cache"}, {"data": {}}])
-async def test_other_containers_and_those_without_data_refuse_nothing(change: dict[str, Any]) -> None:
+@pytest.mark.parametrize("change", [{"project": "blog"}, {"data": {}}])
+async def test_other_projects_and_containers_without_data_refuse_nothing(change: dict[str, Any]) -> None:
     site = site_with(replace(ANONYMOUS, **change), "my-shop")
     await site.create(dataVolumes=[])
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 201
@@ -76,8 +76,9 @@ async def test_caller_without_privileges_is_refused_and_learns_no_host_or_path(r
     assert (refused.status, "ann" in str(refused.body), "h3" in str(refused.body)) == (409, False, False)
 
 
-async def test_running_container_refuses_a_service_of_another_name() -> None:
-    site = site_with(replace(ANONYMOUS, service="renamed", is_running=True), "my-shop")
+@pytest.mark.parametrize("is_running", [False, True])
+async def test_container_refuses_a_service_of_another_name(is_running: bool) -> None:
+    site = site_with(replace(ANONYMOUS, service="renamed", is_running=is_running), "my-shop")
     await site.create(dataVolumes=[])
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 409
 
