@@ -248,6 +248,27 @@ def test_adoption_leaves_no_data_of_a_renamed_service_or_a_dropped_mount_behind(
         shell(cluster, "h2", f"cd /run/crm; {docker_compose} down -v --remove-orphans")
 
 
+@pytest.mark.parametrize(
+    "other",
+    [f"-e POSTGRES_PASSWORD=a -v /var/lib/apps/pg:/var/lib/postgresql/data {IMAGE}", "-tv /var/lib/apps:/a busybox"],
+    ids=["database", "writer"],
+)
+def test_adoption_stops_nothing_whose_successor_would_wait(cluster: Cluster, docker_compose: Path, other: str) -> None:
+    file = "services: {browser: {image: nginx:1.8-alpine, volumes: [/var/lib/apps:/srv]}}"
+    adopt = "cd /run/files; node compose up -d --adopt --here --wait-timeout 30"
+    write_project(cluster, "files", file)
+    shell(cluster, "h2", f"docker run -d --name neighbour {other}; cd /run/files; {docker_compose} up -d")
+    try:
+        refused = shell(cluster, "h2", adopt, check=False)
+        assert (refused.returncode, "neighbour" in refused.stderr) == (1, True), refused.stderr
+        shell(cluster, "h2", "docker exec files-browser-1 true")
+        write_project(cluster, "files", file.replace("volumes:", "labels: [corral.volumes=shared], volumes:"))
+        shell(cluster, "h2", adopt)
+    finally:
+        cluster.node("h1", "stack", "rm", "files", "--yes", check=False)
+        shell(cluster, "h2", f"docker rm -f neighbour; cd /run/files; {docker_compose} down")
+
+
 def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster, docker_compose: Path) -> None:
     create = (
         f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"

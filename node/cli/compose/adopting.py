@@ -11,6 +11,7 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from itertools import product
 from typing import Any
 
 from node.cli.compose.deployment import Deployment
@@ -23,9 +24,12 @@ from node.compose.pinning import host_of
 from node.compose.plan import PlanEntry
 from node.engine.listed_containers import compose_label, data_mounts, is_from_compose, name_of
 from node.model import ServiceConfig
-from node.state.resources.volumes import comparable_name, is_system_path, local_volumes, mounts_with_targets
+from node.plan.host.spec import CLUSTER_LABEL
+from node.state.resources.volumes import comparable_name, is_system_path, is_within, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
+from node.state.rules.databases import database_kind, server_in
 from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, exclusive_volumes
 from node.state.units import launches_of
 
 Json = dict[str, Any]
@@ -55,7 +59,7 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
 
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or, unless
     `abandons_data`, if a service would start without data that its container has, or a container with data belongs to
-    no service of the files.
+    no service of the files. It also does if a service would have to wait for a container that keeps running.
     """
     project, session = deployment.project, deployment.stack.session
     if outdated := [each.name for each in plan if each.warning]:
@@ -83,6 +87,7 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
     for each in () if abandons_data else found:
         _check_gets_data(each)
+    _check_no_other_writer(session, found)
     return found
 
 
@@ -122,6 +127,32 @@ def _check_gets_data(container: Adoptable) -> None:
         what = f"service {container.successor.name} would start without the data of {container.title} in {path}"
         without = "to go on without it, add --abandon-data, or remove that container with `docker rm`"
         raise CliError(clean(what), try_=clean(f"{advice}; {without}"))
+
+
+def _check_no_other_writer(session: ApiSession, containers: Sequence[Adoptable]) -> None:
+    """Raise CliError if a successor would wait for a container outside Corral that the adoption does not stop.
+
+    This only spares the user an outage. The host enforces the rule, and also resolves symlinks and looks at processes:
+    see node.engine.foreign_containers.
+    """
+    stopped = {each.row["Id"] for each in containers}
+    running = json.loads(_ask_docker(session, containers[0].host, "GET", "/containers/json"))
+    others = [row for row in running if row["Id"] not in stopped and CLUSTER_LABEL not in (row.get("Labels") or {})]
+    for config, row in product((each.successor for each in containers), others):
+        names = (name for each in launches_of(config.launch, config.sidekicks) for name in exclusive_volumes(each))
+        if name := next((name for name in names if _writes_to(row, name)), None):
+            try_ = (
+                f"stop that container first; if {config.name} only reads there, mount it with `:ro`; if it is no"
+                f" second database server, give it the label {VOLUMES_LABEL}={SHARED}"
+            )
+            what = f"service {config.name} cannot start while {name_of(row)} writes to {name}"
+            raise CliError(clean(what), try_=try_)
+
+
+def _writes_to(row: Json, name: str) -> bool:
+    """Whether a container writes to the volume or folder `name`, or is a database with a mount within it."""
+    is_database = server_in(row.get("Command") or "") or database_kind(row["Image"])
+    return any(is_within(each, [name]) if is_database else each == name for each in data_mounts(row).values())
 
 
 def _project_volumes(config: ServiceConfig) -> dict[str, str]:

@@ -56,9 +56,8 @@ from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
-from node.state.resources.volumes import sources_of
 from node.state.rules.privileges import PULL_LABEL
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
+from node.state.rules.single_writer import exclusive_volumes
 from node.state.tables.drains import with_effective_desired
 from node.state.units import unit_dependencies
 
@@ -621,10 +620,9 @@ def _with_exclusive_volumes(step: AnyAction | _Wait | None, row: Container) -> A
 
     A restart is exempt. A creation without a start is not, so that an upgrade fails before the old container stops.
     """
-    if not isinstance(step, Create | Start) or row.launch.is_system or row.launch.labels.get(VOLUMES_LABEL) == SHARED:
-        return step
-    written = tuple(name for name, writes in sources_of(row.launch).items() if writes)
-    return replace(step, exclusive_volumes=written) if written else step
+    if isinstance(step, Create | Start) and (names := exclusive_volumes(row.launch)):
+        return replace(step, exclusive_volumes=names)
+    return step
 
 
 def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, version: int) -> AnyAction | None:

@@ -44,6 +44,13 @@ def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
     return any(not own.isdisjoint(split_rule(rule, path)) for rule in rules)
 
 
+def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
+    """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
+    if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
+        return ()
+    return tuple(name for name, writes in sources_of(launch).items() if writes)
+
+
 def with_slot_of(state: State, host: Host, row: Container) -> Host:
     """Return `host` with the container `row` recorded as the replica that owns its volumes and folders there.
 
