@@ -3,7 +3,7 @@
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
 project over safely. A host that does not answer counts if it has last reported such a project. Since that report may
-be outdated, it always counts for a common database, whose image has a volume.
+be outdated, it always counts for a service that is known to have an anonymous volume.
 """
 
 from collections.abc import Iterator, Sequence
@@ -74,7 +74,8 @@ async def _check_silent_hosts(silent: Sequence[Host], new: _Creation) -> None:
     names = {comparable_name(new.stack), ANY_PROJECT}
     with_project = [host for host in silent if not names.isdisjoint(host.facts.compose_projects)]
     async for service in with_checkpoints(new.services):
-        suspects = silent if _has_undeclared_data(service.launch) else with_project
+        launches = launches_of(service.launch, service.sidekicks)
+        suspects = silent if any(map(_has_anonymous_volume, launches)) else with_project
         allowed = [host for host in suspects if allows_host(service.launch.labels, host.rule_labels)]
         check_none_silent(allowed, f"data of {service.name} from Docker Compose")
 
@@ -94,9 +95,10 @@ def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
             return None
 
 
-def _has_undeclared_data(launch: LaunchConfig) -> bool:
-    """Whether a container is a common database that keeps its data in its image's anonymous volume."""
-    return database_kind(launch.image) is not None and not (may_lose_data(launch) or local_data(launch))
+def _has_anonymous_volume(launch: LaunchConfig) -> bool:
+    """Whether a container declares an anonymous volume, or is a common database, whose image does."""
+    is_declared = any(":" not in each for each in launch.data_volumes)
+    return not may_lose_data(launch) and (is_declared or bool(database_kind(launch.image) and not local_data(launch)))
 
 
 def _data_on(call: Call, host: Host) -> Iterator[str]:

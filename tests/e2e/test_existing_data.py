@@ -280,12 +280,13 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
     cluster.start("h2")  # Returns after a report, which would otherwise take a minute.
     cluster.node("h1", "host", "deactivate", "h2")
     cluster.lab.kill("h2")
-    deploy = f"mkdir -p /run/new; cd /run/new; echo '{file}' >compose.yaml; node compose -p"
+    stateless = file.replace("/uploads", "")  # As if only the image declared the volume.
+    deploy = f"mkdir -p /run/new; cd /run/new; echo '{stateless}' >compose.yaml; node compose -p"
     try:
         eventually(lambda: "reconnecting" in str(cluster.rows("h1", "hosts")), "h2 is down", timeout=90)
         outcomes = [shell(cluster, "h1", each, check=False) for each in (create, f"{deploy} photos up -d")]
         assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
-        shell(cluster, "h1", f"{deploy} other up -d")
+        assert "no answer from h2" in shell(cluster, "h1", f"{deploy} other up -d 2>&1").stdout
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
         shell(cluster, "h1", f"{advice}; {deploy} photos up -d; node host label h2 corral.data-search-")
     finally:

@@ -85,9 +85,15 @@ async def test_container_refuses_a_service_of_another_name(is_running: bool) -> 
 
 @pytest.mark.parametrize(
     ("image", "reported", "status"),
-    [("postgres", "other", 409), ("nginx", "other", 201), ("nginx", "new", 409), ("nginx", ANY_PROJECT, 409)],
+    [
+        ("postgres", "other", 409),
+        ("nginx, volumes: [/uploads]", "other", 409),
+        ("nginx", "other", 201),
+        ("nginx", "new", 409),
+        ("nginx", ANY_PROJECT, 409),
+    ],
 )
-async def test_silent_host_refuses_only_a_database_or_a_project_that_it_has_reported(
+async def test_silent_host_refuses_only_anonymous_volumes_or_a_project_that_it_has_reported(
     image: str, reported: str, status: int
 ) -> None:
     site = Site()
