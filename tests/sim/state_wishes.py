@@ -299,7 +299,10 @@ FIELDS: dict[str, Draw] = {
     "launch": one_of(*LAUNCHES),
     "environment_id": Wisher.environment,
     "account_id": Wisher.account,
-    "facts": one_of(*(HostFacts(cpus=cpus, memory_bytes=4 * 2**30) for cpus in (1, 2, 2))),
+    "facts": one_of(
+        *(HostFacts(cpus=cpus, memory_bytes=4 * 2**30) for cpus in (1, 2)),
+        HostFacts(cpus=2, memory_bytes=4 * 2**30, compose_projects=("shop",)),
+    ),
     "node": lambda wisher: node_id(wisher.rng.randint(1, 5)),
     "address": one_of("192.0.2.9"),
     "labels": one_of({}, {"a": "b"}),
