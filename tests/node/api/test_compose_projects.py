@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.api.compose_projects import MAX_NAMED
 from node.compose.project import HASH
 from node.model.hosts import ANY_PROJECT, HostFacts
 from node.ports import ComposeContainer
@@ -113,3 +114,18 @@ async def test_adoption_exempts_only_the_containers_that_it_takes_over(adopted: 
     site = site_with(ANONYMOUS, "my-shop")
     answer = await site.client.post(f"{PROJECT}/services?adopted={adopted}", SERVICE | {"name": "web"})
     assert (answer.status, "up -d --adopt" in str(answer.body)) == (status, False)
+
+
+@pytest.mark.parametrize(("is_running", "status"), [(False, 201), (True, 409)])
+async def test_container_that_an_adoption_has_kept_hinders_no_other_service(is_running: bool, status: int) -> None:
+    site = site_with(replace(ANONYMOUS, is_running=is_running), "my-shop")
+    assert (await site.client.post(f"{PROJECT}/services?adopted=my_db", SERVICE)).status == 201
+    assert (await site.client.post(f"{PROJECT}/services", SERVICE | {"name": "web"})).status == status
+
+
+async def test_refusal_names_all_data_that_insisting_would_abandon() -> None:
+    site = site_with(ANONYMOUS)
+    caches = {f"cache{number}": "/cache" for number in range(MAX_NAMED + 2)}
+    site.engines[node_id(2)].compose_containers.append(replace(ANONYMOUS, service="web", data=caches))
+    refusal = str((await site.client.post(f"{PROJECT}/environments", STACK)).body)
+    assert all(each in refusal for each in ("cache0", "and 2 more", "/var/lib/db"))
