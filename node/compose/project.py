@@ -24,6 +24,7 @@ from node.model import (
     UsualPace,
 )
 from node.model.local_images import BuildOptions
+from node.state.jobs import runs_once
 from node.state.rules.privileges import host_privileges
 from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
@@ -126,6 +127,11 @@ class ComposeService:
     """Whether an existing service keeps its virtual IP setting (`has_vip`), because the files do not specify it."""
     sets_order: bool = field(default=False, compare=False)
     """Whether the files say if new containers start before the old ones stop."""
+
+    @property
+    def restarts_by_default(self) -> bool:
+        """Whether a container that completes is restarted only because the files say nothing, unlike in Compose."""
+        return not (self.sets_restart or runs_once(self.config.launch) or self.config.schedule)
 
     @property
     def targets(self) -> set[str]:

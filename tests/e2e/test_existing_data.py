@@ -3,6 +3,7 @@
 Folders are in /var/lib, because each lab host has its own, also after a reboot.
 """
 
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -236,7 +237,9 @@ def test_adoption_leaves_no_data_of_a_renamed_service_or_a_dropped_mount_behind(
                 refused = shell(cluster, "h2", f"{adopt} {option} {services}", check=False)
                 assert (refused.returncode, named in refused.stderr) == (1, True), refused.stderr
         write_project(cluster, "crm", file)
-        shell(cluster, "h2", f"{adopt} web")
+        split = shell(cluster, "h2", f"{adopt} web", check=False)
+        assert (split.returncode != 0, "keeps running crm-db-1" in split.stderr) == (True, True), split.stderr
+        shell(cluster, "h2", f"{adopt} web --yes")
         assert "crm-db-1" in shell(cluster, "h2", "cd /run/crm; node compose up -d", check=False).stderr
         running = shell(cluster, "h2", "docker ps -f name=crm --format '{{.Names}}'").stdout.split()
         assert sorted(running) == ["crm-db-1", "r-crm_web_1"]
@@ -267,6 +270,34 @@ def test_adoption_stops_nothing_whose_successor_would_wait(cluster: Cluster, doc
     finally:
         cluster.node("h1", "stack", "rm", "files", "--yes", check=False)
         shell(cluster, "h2", f"docker rm -f neighbour; cd /run/files; {docker_compose} down")
+
+
+def test_adoption_names_all_that_it_would_harm_and_its_advice_saves_the_database(
+    cluster: Cluster, docker_compose: Path
+) -> None:
+    def run(file: str, command: str, status: int = 0) -> str:
+        write_project(cluster, "todo", file)
+        done = shell(cluster, "h2", f"cd /run/todo; {command} 2>&1", check=False)
+        assert done.returncode == status, done.stdout
+        return done.stdout
+
+    web = "  web: {image: nginx:1.8-alpine, volumes: [/modules], depends_on: {db: {condition: service_healthy}}}"
+    named = COMPOSE_FILE.replace("\nvolumes:", f"\n{web}\n  seed: {{image: busybox}}\nvolumes:")
+    anonymous, adopt = named.replace("[data:", "["), "node compose up -d --adopt"
+    run(anonymous, f"{docker_compose} up -d; docker exec todo-db-1 psql -c 'CREATE TABLE rows ()'")
+    refusal = run(anonymous, adopt, 1)
+    assert ("/modules of todo-web-1" in refusal, "/data of todo-db-1" in refusal) == (True, True)
+    [volume] = re.findall(r"todo-db-1.*copy the volume (\w+)", refusal)
+    copy = f"docker run --rm -v {volume}:/from -v todo_data:/to busybox cp -a /from/. /to"
+    run(named, f"docker stop todo-db-1; {copy}; {docker_compose} up -d")
+    assert "todo-seed-1 on h2 has completed" in run(named, f"{adopt} --abandon-data", 1)
+    declared = named.replace("busybox", 'busybox, restart: "no"')
+    assert re.findall(r"leaving behind (\S+)", run(declared, f"{adopt} --abandon-data")) == ["/modules"]
+    cluster.inside("h2", "todo_db_1", "psql", "-c", "TABLE rows")
+    run(declared.replace("\nvolumes:", "\n  later: {image: nginx:1.8-alpine}\nvolumes:"), "node compose up -d")
+    run(declared, f"{docker_compose} rm --force")
+    cluster.inside("h2", "todo_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "todo", "--yes")
 
 
 def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster, docker_compose: Path) -> None:

@@ -294,8 +294,9 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
             deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
         )
     plan = deployment.plan(services, options)
-    adopted = find_adoptable(deployment, plan, abandons_data=options.abandon_data) if adopts else []
-    deployment.stack.compose_exemptions = exemptions_for(deployment, plan, adopted, abandons_data=options.abandon_data)
+    abandons_data = options.abandon_data
+    adopted = find_adoptable(deployment, plan, abandons_data=abandons_data, yes=yes or only_plan) if adopts else []
+    deployment.stack.compose_exemptions = exemptions_for(deployment, plan, adopted, abandons_data=abandons_data)
     if only_plan:
         for each in adopted:
             session.note(f"would stop {each.title}")

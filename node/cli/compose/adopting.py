@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import product
-from typing import Any
+from typing import Any, NamedTuple
 
 from node.cli.compose.deployment import Deployment
 from node.cli.crashes import fails_to_start
@@ -54,12 +54,21 @@ class Adoptable:
         return clean(f"{name_of(self.row)} on {self.host['name']}")
 
 
-def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool) -> list[Adoptable]:
+class _Loss(NamedTuple):
+    """Data that an adoption would leave behind, and advice on how to keep it."""
+
+    data: str
+    advice: str
+
+
+def find_adoptable(
+    deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool, yes: bool
+) -> list[Adoptable]:
     """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
 
-    Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or, unless
-    `abandons_data`, if a service would start without data that its container has, or a container with data belongs to
-    no service of the files. It also does if a service would have to wait for a container that keeps running.
+    Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or if a
+    service would not work as its container did. Leaving data behind needs `abandons_data`. Leaving containers of the
+    project running needs `yes`, or the user's consent.
     """
     project, session = deployment.project, deployment.stack.session
     if outdated := [each.name for each in plan if each.warning]:
@@ -69,13 +78,14 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     hosts = [host for host in session.list("host", removed_null="") if pins & {"", host["name"].lower()}]
     down = [host["name"] for host in hosts if host.get("agentState") in UNREACHABLE_STATES]
     configs = {each.name: each.wanted.config for each in plan if each.wanted}
-    found = []
+    found, staying, losses = list[Adoptable](), list[Json](), list[_Loss]()
     for host, row in _find_containers(deployment, [host for host in hosts if host["name"] not in down]):
-        if (name := project.names.get(_service_of(row))) is None:
-            if not abandons_data:
-                _check_orphan_has_no_data(host, row)
-        elif name in configs:
+        if (name := project.names.get(_service_of(row), "")) in configs:
             found.append(Adoptable(host, row, configs[name]))
+            losses += _data_left_behind(found[-1])
+        else:
+            staying.append(row)
+            losses += () if name else _data_of_orphan(host, row)
     if not found:
         what = f"no host has containers of these services of the Docker Compose project {project.name}"
         if down:
@@ -85,9 +95,10 @@ def find_adoptable(deployment: Deployment, plan: Sequence[PlanEntry], *, abandon
     places = {f"{compose_label(each.row, 'project')} on {each.host['name']}" for each in found}
     if len(places) > 1:
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
-    for each in () if abandons_data else found:
-        _check_gets_data(each)
+    _check_losses(deployment, losses, abandons_data=abandons_data)
     _check_no_other_writer(session, found)
+    _check_no_undeclared_job(deployment, found)
+    _confirm_split(deployment, staying, yes=yes)
     return found
 
 
@@ -117,28 +128,50 @@ def exemptions_for(
     return {"adopted": ",".join(sorted(postponed | {_service_of(each.row) for each in adopted}))} if adopted else {}
 
 
-def _check_orphan_has_no_data(host: Json, row: Json) -> None:
-    """Raise CliError if a container whose service is not in the files, perhaps after a renaming, has data."""
+def _data_of_orphan(host: Json, row: Json) -> Iterator[_Loss]:
+    """Yield the data of a container whose service is not in the files, perhaps after a renaming."""
     if paths := ", ".join(data_mounts(row)):
-        name, service = name_of(row), _service_of(row)
-        try_ = (
-            f"if you have renamed the service, call it {service} again; or stop and remove that container: its named"
-            " volumes and folders can still be used then, but the data of anonymous volumes is left behind"
+        advice = (
+            f"the files have no service {_service_of(row)}: if you have renamed it, undo that; or remove that"
+            " container, which keeps its named volumes and folders usable, but not its anonymous volumes"
         )
-        what = f"{name} on {host['name']} has data in {paths}, but the files have no service {service}"
-        raise CliError(clean(what), try_=clean(try_))
+        yield _Loss(f"{paths} of {name_of(row)} on {host['name']}", advice)
 
 
 def _service_of(row: Json) -> str:
     return compose_label(row, "service")
 
 
-def _check_gets_data(container: Adoptable) -> None:
-    """Raise CliError if the container's successor would start without some of its data."""
-    for path, advice in _data_left_behind(container):
-        what = f"service {container.successor.name} would start without the data of {container.title} in {path}"
-        without = "to go on without it, add --abandon-data, or remove that container with `docker rm`"
-        raise CliError(clean(what), try_=clean(f"{advice}; {without}"))
+def _check_losses(deployment: Deployment, losses: Sequence[_Loss], *, abandons_data: bool) -> None:
+    """Name all data that would be left behind, since the consent covers all of it; raise CliError without consent."""
+    for data, advice in losses:
+        deployment.report.warn(clean(f"leaving behind {data}" if abandons_data else f"to keep {data}: {advice}"))
+    if losses and not abandons_data:
+        what = f"the stack would start without the data in {'; '.join(each.data for each in losses)}"
+        raise CliError(clean(what), try_="follow the advice above; to go on without all of it, add --abandon-data")
+
+
+def _check_no_undeclared_job(deployment: Deployment, containers: Sequence[Adoptable]) -> None:
+    """Raise CliError if a container of a running project has completed, and the stack would restart it again and again.
+
+    In a stopped project, servers have exited with 0 too.
+    """
+    if not any(each.row["State"] == "running" for each in containers):
+        return
+    for each in containers:
+        service = deployment.project.services[each.successor.name]
+        is_primary = comparable_name(_service_of(each.row)) == comparable_name(each.successor.name)
+        if is_primary and service.restarts_by_default and each.row["Status"].startswith("Exited (0)"):
+            what = f"{each.title} has completed, but Corral restarts a service without a `restart` policy when it exits"
+            raise CliError(what, try_='give it `restart: "no"` if it is a job, and `restart: always` if it is a server')
+
+
+def _confirm_split(deployment: Deployment, staying: Sequence[Json], *, yes: bool) -> None:
+    """Ask before an adoption that leaves containers of the project running. Raises CliError without consent."""
+    if names := ", ".join(name_of(row) for row in staying if row["State"] == "running"):
+        effect = "published ports stay taken, and names do not resolve between the project and the stack"
+        deployment.report.warn(clean(f"Docker Compose keeps running {names}: {effect}"))
+        deployment.stack.session.confirm("Adopt only a part of the project?", yes=yes)
 
 
 def _check_no_other_writer(session: ApiSession, containers: Sequence[Adoptable]) -> None:
@@ -186,8 +219,8 @@ def _find_containers(deployment: Deployment, hosts: Sequence[Json]) -> Iterator[
                 yield host, row
 
 
-def _data_left_behind(container: Adoptable) -> Iterator[tuple[str, str]]:
-    """Yield the path of each writable mount whose data the container's successor would not get, with advice."""
+def _data_left_behind(container: Adoptable) -> Iterator[_Loss]:
+    """Yield each writable mount whose data the container's successor would not get."""
     config, host = container.successor, container.host["name"]
     launches = launches_of(config.launch, config.sidekicks)
     mounts = (text for launch in launches for text in launch.data_volumes)
@@ -195,18 +228,23 @@ def _data_left_behind(container: Adoptable) -> Iterator[tuple[str, str]]:
     ours = {(source, target) for source, target, _ in mounts_with_targets(mounts)}
     for mount in (each for each in container.row.get("Mounts") or () if each["RW"]):
         path = mount["Destination"]
+        data = f"{path} of {container.title}"
         if mount["Type"] == "volume" and (mount["Name"], path) not in ours:
-            is_anonymous = ANONYMOUS_VOLUME.match(mount["Name"])
-            declare = f"declare its volume with `name: {mount['Name']}`"
-            yield path, "copy that data into a named volume first" if is_anonymous else declare
+            advice = f"declare its volume with `name: {mount['Name']}`"
+            if ANONYMOUS_VOLUME.match(mount["Name"]):
+                advice = (
+                    f"stop the container, copy the volume {mount['Name']} into a named one, mount that in the files,"
+                    " and run `docker compose up -d`"
+                )
+            yield _Loss(data, advice)
         elif mount["Type"] == "bind" and any(path == target for _, target in ours):
             is_pinned_there = host_of(config) == host.lower()
             if not (is_pinned_there and (mount["Source"], path) in ours):
                 volume = _project_volumes(config).get(path)
                 first = f" (if the stack has the volume {volume}, `node compose down` and remove that first)"
-                yield path, f"run this with --here in the project's folder on {host}{first if volume else ''}"
+                yield _Loss(data, f"run this with --here in the project's folder on {host}{first if volume else ''}")
         elif mount["Type"] == "bind" and path not in delivered and not is_system_path(mount["Source"]):
-            yield path, f"mount {mount['Source']} there again"
+            yield _Loss(data, f"mount {mount['Source']} there again")
 
 
 def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:

@@ -280,7 +280,7 @@ class Deployment:
         Docker Compose would leave it stopped, so its author may have meant a job.
         """
         wanted = planned.wanted
-        if wanted is None or wanted.sets_restart or runs_once(wanted.config.launch) or wanted.config.schedule:
+        if wanted is None or not wanted.restarts_by_default:
             return
         rows = (row for row in (self.stack.find(planned.name) or {}).get("instances") or () if not is_sidekick(row))
         if any(row["state"] not in REMOVED_STATES and (row.get("completions") or is_completed(row)) for row in rows):
