@@ -48,6 +48,8 @@ class Story:
         try:
             run_seeded(self.seed, self._live)
         finally:
+            for host in self.cluster.hosts.values():
+                host.disk.close()
             shutil.rmtree(self.folder, ignore_errors=True)
 
     def tell(self, what: str) -> None:

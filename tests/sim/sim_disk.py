@@ -80,10 +80,6 @@ class StoreDisk:
         self.path.parent.mkdir(parents=True)
         LogStore.create(self.path).close()
 
-    def remove(self) -> None:
-        self._close()
-        shutil.rmtree(self.folder, ignore_errors=True)
-
     # The Storage port.
 
     async def load(self) -> tuple[SavedState, Index]:
@@ -164,7 +160,7 @@ class StoreDisk:
         if self._store is None:
             return
         left = self._files() if self._left is None else self._left
-        self._close()
+        self.close()
         shutil.rmtree(self.path.parent)
         self._generation += 1
         self.path.parent.mkdir()
@@ -185,7 +181,7 @@ class StoreDisk:
 
     def wipe(self) -> None:
         """Somebody put in an empty disk."""
-        self._close()
+        self.close()
         for old in self.path.parent.iterdir():
             old.unlink()
         self.is_damaged = True
@@ -198,7 +194,8 @@ class StoreDisk:
         for name, content in files.items():
             self.path.with_name(name).write_bytes(content)
 
-    def _close(self) -> None:
+    def close(self) -> None:
+        """Close the store, if a daemon has opened it."""
         if self._store is not None:
             self._store.close()
             self._store = None

@@ -37,3 +37,4 @@ async def test_loss_of_power_while_a_snapshot_is_saved_leaves_a_sound_store(
     disk._interrupt(lambda: disk._opened().save_snapshot(last), lambda shadow: keep(shadow, last))
     await disk.load()
     assert await disk.load_snapshot() == disk.shadow.snapshot
+    disk.close()

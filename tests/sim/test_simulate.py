@@ -345,6 +345,7 @@ async def test_disk_gives_back_what_was_promised_after_a_write_was_torn(tmp_path
     disk._interrupt(lambda: disk._opened().write(append(30), Index(29)), lambda shadow: shadow.write(append(30)))
     disk.crash()
     saved, _ = await disk.load()
+    disk.close()
     assert saved.entries[-1].index in (29, 30)
     assert saved == disk.shadow.saved
 
@@ -358,6 +359,8 @@ async def test_disk_refuses_or_gives_back_what_was_promised_after_bits_flipped(t
         saved, _ = await disk.load()
     except CorruptStoreError:
         return
+    finally:
+        disk.close()
     assert saved == disk.shadow.saved != SavedState()
 
 
