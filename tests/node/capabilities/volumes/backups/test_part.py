@@ -10,7 +10,7 @@ import sqlite3
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Collection
-from contextlib import asynccontextmanager, closing, nullcontext
+from contextlib import asynccontextmanager, closing, nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -298,7 +298,7 @@ async def test_containers_go_on_if_the_repository_falls_silent(site: Site, monke
 
 
 class ExclusiveLock:
-    """A restic process that has locked the repository, and waits for a new password that never comes."""
+    """A restic process that has locked the repository, and waits for a new password."""
 
     def __init__(self, site: Site) -> None:
         os.mkfifo(fifo := site.files.root / "password")
@@ -308,8 +308,9 @@ class ExclusiveLock:
 
     def release(self) -> None:
         self._process.send_signal(signal.SIGINT)
-        self._process.wait()
-        self._writer.close()
+        with suppress(BrokenPipeError), self._writer:
+            self._writer.write(PASSWORD.encode())  # Debian 13's restic acts on the signal only after this read.
+        self._process.wait(60)
 
 
 async def test_a_restore_waits_neither_for_a_lock_nor_for_a_backup_that_does(site: Site) -> None:
