@@ -55,7 +55,7 @@ def extract(git: Git, commit_id: str, folder: Path, limits: FetchLimits) -> None
         raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
     if max(map(int, sizes), default=0) > limits.download_bytes:
         raise GitError(f"the commit has a file of more than {limits.download_bytes >> 20} MiB")
-    if submodule := re.search(rb"(?:^|\0)160000 commit [^\t]*\t([^\0]*)", listed):
+    if submodule := re.search(rb"(?:^|\0)160000 commit [^\t\0]*\t([^\0]*)", listed):
         raise GitError(f"{os.fsdecode(submodule[1])!a} is a submodule, which is not supported: commit its files")
     if any(entry.count(b"/") > MAX_DEPTH for entry in listed.split(b"\0")):
         raise GitError(f"the commit has more than {MAX_DEPTH} levels of folders")
