@@ -482,6 +482,9 @@ class Engine(Protocol):
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Return those of the absolute `paths` that exist on the engine's host, and whether each has any content."""
 
+    async def find_image_volumes(self, image: str) -> Sequence[str] | None:
+        """Return the paths for which an image declares a `VOLUME`, or None if this host lacks the image."""
+
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         """Return the containers of Docker Compose's projects, running or not."""
 

@@ -118,11 +118,14 @@ class Kind(IntEnum):
     """Ask a host for its part of a debug bundle: node.capabilities.monitoring.bundles."""
     COMPOSE_CONTAINERS = 88
     """Ask a host for Docker Compose's containers of the named project: node.capabilities.volumes.inventory."""
+    IMAGE_VOLUMES = 89
+    """Ask a host which volumes the named images declare: node.capabilities.volumes.inventory."""
 
 
 SINCE: Mapping[Kind, int] = {
     Kind.FIND_BUILDS: 5,
     Kind.COMPOSE_CONTAINERS: 5,
+    Kind.IMAGE_VOLUMES: 5,
 }
 """Kind → lowest feature level (the version that all hosts of a cluster support) at which it may be sent.
 

@@ -2,11 +2,12 @@
 
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
-project over safely. A host that does not answer counts if it has last reported such a project. Since that report may
-be outdated, it always counts for a service that is known to have an anonymous volume.
+project over safely. A host that does not answer may have such a project, so it refuses every service that would get an
+anonymous volume, from its own configuration or from its image.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
+from posixpath import normpath
 from typing import NamedTuple
 
 from node import commands as c
@@ -15,13 +16,20 @@ from node.api.existing_volumes import check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, ServiceConfig
-from node.model.hosts import ANY_PROJECT
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.volumes import comparable_name, is_folder, local_data, may_lose_data, sources_of
+from node.state.resources.volumes import (
+    MAX_NAME,
+    comparable_name,
+    is_folder,
+    local_data,
+    may_lose_data,
+    mounts_with_targets,
+    sources_of,
+)
 from node.state.rules.affinity import allows_host
-from node.state.rules.databases import database_kind
 from node.state.rules.privileges import ANONYMOUS_VOLUME
+from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 from protocol.messages import SINCE, Kind
 
@@ -61,7 +69,7 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
-    await _check_silent_hosts(silent_hosts(hosts, replies.keys()), new)
+    await _check_silent_hosts(call, new, hosts, replies.keys())
     adopted = set(call.query.get(ADOPTED, "").split(","))
     found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()) if each.service not in adopted)
     if conflicts := await _find_conflicts(call, new, found):
@@ -95,15 +103,33 @@ def _names_of(services: Iterable[ServiceConfig]) -> set[str]:
     return {comparable_name(name) for each in services for name in (each.name, *(one.name for one in each.sidekicks))}
 
 
-async def _check_silent_hosts(silent: Sequence[Host], new: _Creation) -> None:
-    """Raise ApiError if one of the `silent` hosts may have Docker Compose's data of a service that could run there."""
-    names = {comparable_name(new.stack), ANY_PROJECT}
-    with_project = [host for host in silent if not names.isdisjoint(host.facts.compose_projects)]
-    async for service in with_checkpoints(new.services):
-        launches = launches_of(service.launch, service.sidekicks)
-        suspects = silent if any(map(_has_anonymous_volume, launches)) else with_project
-        allowed = [host for host in suspects if allows_host(service.launch.labels, host.rule_labels)]
-        check_none_silent(allowed, f"data of {service.name} from Docker Compose")
+async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host], answered: Set[int]) -> None:
+    """Raise ApiError if a service with an anonymous volume could run on a host whose id is not in `answered`.
+
+    The other hosts tell which volumes an image declares. If none has the image, the error names it in `missingImage`.
+    """
+    if not (silent := silent_hosts(hosts, answered)):
+        return
+    at_risk = [
+        (service, launch, allowed)
+        async for service in with_checkpoints(each for each in new.services if runs_containers(each))
+        if (allowed := [host for host in silent if allows_host(service.launch.labels, host.rule_labels)])
+        for launch in launches_of(service.launch, service.sidekicks)
+        if not (launch.is_balancer or may_lose_data(launch))
+    ]
+    images = {launch.image for _, launch, _ in at_risk}
+    declared = await call.node.volumes.find_image_volumes([host for host in hosts if host.id in answered], images)
+    async for service, launch, allowed in with_checkpoints(at_risk):
+        if paths := _anonymous_paths(launch, declared.get(launch.image, ())):
+            data = f"the data in {min(paths)[:MAX_NAME]} of {service.name}, if Docker Compose has run it there"
+            check_none_silent(allowed, data)
+        if launch.image not in declared:
+            image = launch.image[:MAX_NAME]
+            detail = (
+                f"no answer from {allowed[0].name}, so only services without data can be created, and no other host has"
+                f" the image of {service.name} to check that: run `node pull {image}`, and try again"
+            )
+            raise ApiError("Conflict", detail, extra={"missingImage": image})
 
 
 def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
@@ -121,10 +147,11 @@ def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
             return None
 
 
-def _has_anonymous_volume(launch: LaunchConfig) -> bool:
-    """Whether a container declares an anonymous volume, or is a common database, whose image does."""
-    is_declared = any(":" not in each for each in launch.data_volumes)
-    return not may_lose_data(launch) and (is_declared or bool(database_kind(launch.image) and not local_data(launch)))
+def _anonymous_paths(launch: LaunchConfig, image_volumes: Iterable[str]) -> set[str]:
+    """Return the paths at which a container gets an anonymous volume. `image_volumes` are those of its image."""
+    mounted = {target for _, target, _ in mounts_with_targets(launch.data_volumes, with_system=True)}
+    declared = (*image_volumes, *(each for each in launch.data_volumes if ":" not in each))
+    return set(map(normpath, declared)).difference(mounted, launch.tmpfs)
 
 
 def _data_on(call: Call, host: Host) -> Iterator[str]:

@@ -111,6 +111,8 @@ class MemoryEngine:
     """The paths of the files written to each anonymous volume or volume moved from another host, by volume name."""
     folders: dict[str, bool] = field(default_factory=dict)
     """The paths that exist on the host, and whether each has any content."""
+    image_volumes: dict[str, list[str]] = field(default_factory=dict)
+    """The paths that `find_image_volumes` reports, by image. Containers get no volumes from them."""
     compose_containers: list[ComposeContainer] = field(default_factory=list)
     """The foreign containers."""
     volume_makers: dict[str, str] = field(default_factory=dict)
@@ -324,6 +326,10 @@ class MemoryEngine:
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         await self._reach()
         return {path: self.folders[path] for path in paths if path in self.folders}
+
+    async def find_image_volumes(self, image: str) -> Sequence[str] | None:
+        """Return the entry of `image_volumes`, if the image is on this host."""
+        return None if self._build_of(image) is None else self.image_volumes.get(image, [])
 
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         await self._reach()

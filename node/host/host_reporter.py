@@ -1,7 +1,7 @@
-"""Reports this host's addresses, hardware, versions and Docker Compose projects when its row in the state differs."""
+"""Reports this host's addresses, hardware and versions to the cluster when they differ from its row in the state."""
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import msgspec
@@ -13,21 +13,17 @@ from node.config import VERSION
 from node.consensus.driver import Consensus
 from node.membership.local_identity import LocalIdentity
 from node.model import Host, HostFacts, RefusedError, host_of_node
-from node.model.hosts import ANY_PROJECT
 from node.parts import Part
-from node.ports import ComposeContainer, Engine, EngineError, EngineVersion, Unavailable
+from node.ports import Engine, EngineError, EngineVersion, Unavailable
 from node.runtime.wakeup import Wakeup
-from node.state.resources.volumes import comparable_name
 from node.store.identity import Identity
 
-REPORT_INTERVAL = 60.0
+REPORT_INTERVAL = 300.0
 """The longest time between two comparisons of this host's facts with its row, in seconds."""
 REPORT_RETRY = 1.0
 """Seconds before a failed report is retried."""
 CURRENT_POLL = 0.1
 """Seconds between checks, at startup, whether this node has caught up with the cluster state."""
-MAX_PROJECT_CHARS = 2048
-"""Longest total length of the names of Docker Compose projects in a report."""
 
 log = logging.getLogger("corral.reporter")
 
@@ -75,8 +71,6 @@ class HostReporter:
             self._note_removed()
             return
         facts = _facts(await self.engine.version(), await self.machine.hardware(), *self.overlay_facts())
-        projects = _projects_with_data(await self.engine.list_compose_containers())
-        facts = msgspec.structs.replace(facts, compose_projects=projects)
         wanted = _updated_host(host, identity, facts)
         if wanted != host:
             await self.consensus.submit(
@@ -121,11 +115,6 @@ def _facts(engine: EngineVersion, hardware: Hardware, kind: str, mtu: int) -> Ho
         addresses=hardware.addresses,
         gpus=hardware.gpus,
     )
-
-
-def _projects_with_data(containers: Iterable[ComposeContainer]) -> tuple[str, ...]:
-    names = sorted({comparable_name(each.project) for each in containers if each.data})
-    return tuple(names) if sum(map(len, names)) <= MAX_PROJECT_CHARS else (ANY_PROJECT,)
 
 
 def _updated_host(host: Host, identity: Identity, facts: HostFacts) -> Host:

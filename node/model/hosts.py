@@ -26,8 +26,6 @@ DATA_SEARCH_LABEL = "corral.data-search"
 """With the value `optional`, new services may start without data on this host while the host does not answer."""
 NAME_LABEL = "corral.host"
 """A pseudo-label with which placement rules match a host's name."""
-ANY_PROJECT = "*"
-"""Stands for a host's Docker Compose projects if they are too many to list in its facts."""
 
 
 class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -55,8 +53,6 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     """Its IPv4 addresses without loopback; empty: unknown."""
     gpus: dict[str, int] = {}
     """The number of its graphics cards, by Docker's name of their driver."""
-    compose_projects: Annotated[tuple[str, ...], Since(5)] = ()
-    """The `comparable_name` of each Docker Compose project with data on the host, or only ANY_PROJECT."""
 
 
 EngineProblem = Literal["", "down", "hangs", "no-rules"]

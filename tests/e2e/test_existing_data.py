@@ -304,25 +304,28 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
     create = (
         f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"
     )
-    file = "services: {app: {image: nginx:1.8-alpine, volumes: [/uploads]}}"
-    write_project(cluster, "photos", file)
-    shell(cluster, "h2", f"docker volume create away; cd /run/photos; {docker_compose} up -d")
-    cluster.end("h2")
-    cluster.start("h2")  # Returns after a report, which would otherwise take a minute.
+
+    def deploy(stack: str, image: str) -> str:
+        file = f"services: {{app: {{image: {image}}}}}"
+        return f"mkdir -p /run/{stack}; cd /run/{stack}; echo '{file}' >compose.yaml; node compose up -d"
+
+    for host in ("h1", "h2"):
+        commit = "docker commit -c 'VOLUME /uploads' base gallery"
+        shell(cluster, host, f"docker create --name base nginx:1.8-alpine; {commit}; docker rm -v base")
     cluster.node("h1", "host", "deactivate", "h2")
-    cluster.lab.kill("h2")
-    stateless = file.replace("/uploads", "")  # As if only the image declared the volume.
-    deploy = f"mkdir -p /run/new; cd /run/new; echo '{stateless}' >compose.yaml; node compose -p"
+    cluster.end("h2")
+    photos = deploy("photos", "gallery")
     try:
+        shell(cluster, "h2", f"docker volume create away; {photos.replace('node compose', str(docker_compose))}")
         eventually(lambda: "reconnecting" in str(cluster.rows("h1", "hosts")), "h2 is down", timeout=90)
-        outcomes = [shell(cluster, "h1", each, check=False) for each in (create, f"{deploy} photos up -d")]
+        outcomes = [shell(cluster, "h1", each, check=False) for each in (create, photos)]
         assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
-        assert "no answer from h2" in shell(cluster, "h1", f"{deploy} other up -d 2>&1").stdout
+        assert "/uploads" in outcomes[1].stderr
+        shell(cluster, "h1", deploy("other", "nginx:1.8-alpine"))
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
-        shell(cluster, "h1", f"{advice}; {deploy} photos up -d; node host label h2 corral.data-search-")
+        shell(cluster, "h1", f"{advice}; {photos}; node host label h2 corral.data-search-")
     finally:
         cluster.node("h1", "host", "activate", "h2", "--no-wait")
-        cluster.lab.start("h2")
         cluster.start("h2")
     eventually(lambda: shell(cluster, "h1", create, check=False).returncode == 0, "h2 answers again")
     assert "r-away_db_1" in cluster.docker_names("h2")

@@ -183,6 +183,9 @@ class SimEngine:
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         return await self.memory.find_folders(paths)
 
+    async def find_image_volumes(self, image: str) -> Sequence[str] | None:
+        return await self.memory.find_image_volumes(image)
+
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         return await self.memory.list_compose_containers()
 

@@ -301,7 +301,7 @@ FIELDS: dict[str, Draw] = {
     "account_id": Wisher.account,
     "facts": one_of(
         *(HostFacts(cpus=cpus, memory_bytes=4 * 2**30) for cpus in (1, 2)),
-        HostFacts(cpus=2, memory_bytes=4 * 2**30, compose_projects=("shop",)),
+        HostFacts(cpus=2, memory_bytes=4 * 2**30),
     ),
     "node": lambda wisher: node_id(wisher.rng.randint(1, 5)),
     "address": one_of("192.0.2.9"),

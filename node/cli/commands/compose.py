@@ -16,7 +16,7 @@ from node.cli.commands.compose_containers import down, exec_
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import one_off_body, run_container, run_options
-from node.cli.compose.adopting import exemptions_for, find_adoptable, take_over, warn_of_unsearched_hosts
+from node.cli.compose.adopting import exemptions_for, find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
@@ -311,7 +311,6 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         plan = deployment.plan(services, replace(options, new_builds=outdated))
     apply = deployment.release if options.is_release else deployment.up
     apply(plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None)
-    warn_of_unsearched_hosts(deployment, plan)
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
     check_files_arrived(deployment.project, deployment.stack, names)

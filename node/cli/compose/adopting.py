@@ -102,18 +102,6 @@ def find_adoptable(
     return found
 
 
-def warn_of_unsearched_hosts(deployment: Deployment, plan: Sequence[PlanEntry]) -> None:
-    """Warn if `plan` has created services that may run anywhere while hosts were down.
-
-    The API has judged those hosts by their last reports, which lack a project that Docker Compose has started since.
-    """
-    if any(each.wanted and "create" in each.steps and not host_of(each.wanted.config) for each in plan):
-        hosts = deployment.stack.session.list("host", removed_null="")
-        if down := ", ".join(host["name"] for host in hosts if host.get("agentState") in UNREACHABLE_STATES):
-            risk = f"if Docker Compose runs {deployment.project.name} there, the new services do not have its data"
-            deployment.report.warn(clean(f"no answer from {down}: {risk}"))
-
-
 def exemptions_for(
     deployment: Deployment, plan: Sequence[PlanEntry], adopted: Sequence[Adoptable], *, abandons_data: bool
 ) -> dict[str, str]:

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from node import commands as c
 from node.api.compose_projects import MAX_NAMED
 from node.compose.project import HASH
-from node.model.hosts import ANY_PROJECT, HostFacts
 from node.ports import ComposeContainer
 from tests.fakes.states import done, grown, node_id, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
@@ -85,23 +84,35 @@ async def test_container_refuses_a_service_of_another_name(is_running: bool) -> 
 
 
 @pytest.mark.parametrize(
-    ("image", "reported", "status"),
+    ("service", "status"),
     [
-        ("postgres", "other", 409),
-        ("nginx, volumes: [/uploads]", "other", 409),
-        ("nginx", "other", 201),
-        ("nginx", "new", 409),
-        ("nginx", ANY_PROJECT, 409),
+        ("wiki", 409),
+        ("nginx, volumes: [/uploads]", 409),
+        ("nginx", 201),
+        ("wiki, tmpfs: [/uploads]", 201),
+        ("wiki, volumes: ['/srv:/uploads:ro']", 201),
+        ("wiki, labels: [corral.move=always]", 201),
+        ("wiki, labels: ['io.rancher.scheduler.affinity:host_label=corral.host=h1']", 201),
     ],
 )
-async def test_silent_host_refuses_only_anonymous_volumes_or_a_project_that_it_has_reported(
-    image: str, reported: str, status: int
-) -> None:
+async def test_silent_host_refuses_exactly_the_services_with_an_anonymous_volume(service: str, status: int) -> None:
     site = Site()
-    site.replica.apply(c.ReportHost(node=node_id(3), facts=HostFacts(compose_projects=(reported,))))
+    site.engines[node_id(2)].image_volumes["wiki"] = ["/uploads/"]
     del site.engines[node_id(3)]
-    body = {"name": "new", "dockerCompose": FILE.replace("postgres", image)}
-    assert (await site.client.post(f"{PROJECT}/environments", body)).status == status
+    body = {"name": "new", "dockerCompose": FILE.replace("postgres", service)}
+    answer = await site.client.post(f"{PROJECT}/environments", body)
+    assert (answer.status, "h3, which may have the data in /uploads" in str(answer.body)) == (status, status == 409)
+
+
+async def test_image_that_no_host_has_is_not_taken_for_one_without_volumes() -> None:
+    site = Site()
+    del site.engines[node_id(3)]
+    for engine in site.engines.values():
+        engine.images = set()
+    refused = await site.client.post(f"{PROJECT}/environments", STACK)
+    assert (refused.status, refused.body["missingImage"]) == (409, "postgres")
+    site.engines[node_id(2)].load("postgres")
+    assert (await site.client.post(f"{PROJECT}/environments", STACK)).status == 201
 
 
 async def test_empty_stack_asks_no_host() -> None:

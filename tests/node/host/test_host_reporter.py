@@ -5,14 +5,10 @@ from pathlib import Path
 
 import pytest
 import trio
-from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node.commands import RemoveHost
-from node.host.host_reporter import REPORT_INTERVAL
 from node.model import host_of_node
-from node.model.hosts import ANY_PROJECT
-from node.ports import ComposeContainer
 from tests.fakes.consensus import ME, leading_alone
 from tests.node.host.host_parts import HostParts, until
 from tests.node.peers.certificates import NOW
@@ -56,19 +52,3 @@ async def test_removal_is_an_error_only_for_a_host_that_did_not_ask_for_it(
         nursery.cancel_scope.cancel()
     told = [record.levelno for record in caplog.records if "this host" in record.getMessage()]
     assert told == [logging.INFO if is_leaving else logging.ERROR]
-
-
-@pytest.mark.parametrize(("count", "reported"), [(1, ("myshop0",)), (3000, (ANY_PROJECT,))])
-async def test_compose_projects_with_data_are_reported_in_bounded_size(
-    tmp_path: Path, autojump_clock: MockClock, count: int, reported: tuple[str, ...]
-) -> None:
-    stateless = ComposeContainer(name="web", project="blog", service="web", is_running=True, data={})
-    async with leading_alone() as consensus, trio.open_nursery() as nursery:
-        host = HostParts(tmp_path, NOW.timestamp(), consensus)
-        await nursery.start(host.run)
-        await until(host.reporter.is_reported.is_set)
-        with_data = (replace(stateless, project=f"my_shop{number}", data={"db": "/db"}) for number in range(count))
-        host.engine.compose_containers += [stateless, *with_data]
-        await trio.sleep(REPORT_INTERVAL + 1)
-        assert [row.facts.compose_projects for row in consensus.state.hosts.values()] == [reported]
-        nursery.cancel_scope.cancel()
