@@ -7,6 +7,7 @@ anonymous volume, from its own configuration or from its image.
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
+from functools import cache
 from posixpath import normpath
 from typing import NamedTuple
 
@@ -34,7 +35,7 @@ from node.state.units import launches_of
 from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
-"""The query parameter that turns the check off, with the value `true`."""
+"""The query parameter that exempts all containers that were found, with the value `true`, but no silent host."""
 ADOPTED = "adopted"
 """The query parameter that exempts only some services, by their names in Docker Compose, separated by commas."""
 MAX_NAMED = 8
@@ -63,13 +64,15 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
 
     Only a caller who `is_privileged` is told the containers' hosts and data.
     """
-    if call.query.get(IGNORE_COMPOSE) == "true" or call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
+    if call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
     if (new := _creation_in(call, command)) is None:
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
     await _check_silent_hosts(call, new, hosts, replies.keys())
+    if call.query.get(IGNORE_COMPOSE) == "true":
+        return
     adopted = set(call.query.get(ADOPTED, "").split(","))
     found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()) if each.service not in adopted)
     if conflicts := await _find_conflicts(call, new, found):
@@ -88,9 +91,13 @@ async def _find_conflicts(call: Call, new: _Creation, found: Iterable[_Found]) -
     launches = (each for service in new.services for each in launches_of(service.launch, service.sidekicks))
     mounted = {name async for each in with_checkpoints(launches) for name in sources_of(each)}
 
+    @cache
+    def tracked_on(host_id: int) -> set[str]:
+        return set(_data_on(call, call.state.hosts[host_id]))
+
     def is_exempt(host: Host, container: ComposeContainer) -> bool:
         name = comparable_name(container.service)
-        is_tracked = set(_data_on(call, host)).issuperset(container.data)
+        is_tracked = tracked_on(host.id).issuperset(container.data)
         if name in new_names:
             return is_tracked and mounted.issuperset(container.data)
         return is_tracked or name in old_names
@@ -164,13 +171,16 @@ def _data_on(call: Call, host: Host) -> Iterator[str]:
 def _describe(conflicts: Sequence[_Found], *, is_adopting: bool) -> str:
     with_folders = [host.name for host, container in conflicts if any(map(is_folder, container.data))]
     here = f" --here` in its folder on {with_folders[0]}" if with_folders else "`"
-    advice = f"take the project over with `node compose up -d --adopt{here}, or use another name"
-    if is_adopting:
-        advice = "--adopt takes over the containers of one host only, so move those and their data there first"
-    return (
-        f"Docker Compose has {_join('; ', [_title(*each) for each in conflicts])}: {advice}; to go on without all that"
+    advice = (
+        f"take the project over with `node compose up -d --adopt{here}, or use another name; to go on without all that"
         " data, add --abandon-data, or remove the containers"
     )
+    if is_adopting:
+        advice = (
+            "--adopt takes over the containers of one host only, so move those and their data there first; to go on"
+            " without that data, remove the containers"
+        )
+    return f"Docker Compose has {_join('; ', [_title(*each) for each in conflicts])}: {advice}"
 
 
 def _title(host: Host, container: ComposeContainer) -> str:

@@ -300,6 +300,21 @@ def test_adoption_names_all_that_it_would_harm_and_its_advice_saves_the_database
     cluster.node("h1", "stack", "rm", "todo", "--yes")
 
 
+def test_adoption_abandons_no_data_that_it_has_not_named(cluster: Cluster, docker_compose: Path) -> None:
+    service = "{image: nginx:1.8-alpine, volumes: [/files]}"
+    enter = f"mkdir -p /run/split; cd /run/split; echo 'services: {{web: {service}, db: {service}}}' >compose.yaml"
+    adopt = f"{enter}; node compose up -d --adopt --here --abandon-data"
+    for host, name in (("h1", "db"), ("h2", "web")):
+        shell(cluster, host, f"{enter}; {docker_compose} up -d {name}")
+    try:
+        refused = shell(cluster, "h2", adopt, check=False)
+        assert (refused.returncode, "split-db-1 on h1" in refused.stderr) == (1, True), refused.stderr
+        shell(cluster, "h1", "docker rm -fv split-db-1")
+        shell(cluster, "h2", adopt)
+    finally:
+        cluster.node("h1", "stack", "rm", "split", "--yes", check=False)
+
+
 def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster, docker_compose: Path) -> None:
     create = (
         f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"

@@ -61,10 +61,12 @@ class _Loss(NamedTuple):
     advice: str
 
 
-def find_adoptable(
+def prepare_adoption(
     deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool, yes: bool
 ) -> list[Adoptable]:
-    """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
+    """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing in the cluster.
+
+    The deployment's later requests exempt the services that were examined here from the API's check, and no others.
 
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or if a
     service would not work as its container did. Leaving data behind needs `abandons_data`. Leaving containers of the
@@ -99,21 +101,9 @@ def find_adoptable(
     _check_no_other_writer(session, found)
     _check_no_undeclared_job(deployment, found)
     _confirm_split(deployment, staying, yes=yes)
+    examined = {_service_of(row) for row in (*staying, *(each.row for each in found))}
+    deployment.stack.compose_exemptions = {"adopted": ",".join(sorted(examined))}
     return found
-
-
-def exemptions_for(
-    deployment: Deployment, plan: Sequence[PlanEntry], adopted: Sequence[Adoptable], *, abandons_data: bool
-) -> dict[str, str]:
-    """Return the query parameters that exempt Docker Compose's containers from the API's check; all if `abandons_data`.
-
-    An adoption exempts the `adopted` services, and those of the files that `plan` leaves to Docker Compose for now.
-    """
-    if abandons_data:
-        return {"ignoreCompose": "true"}
-    planned = {each.name for each in plan if each.wanted}
-    postponed = {theirs for theirs, ours in deployment.project.names.items() if ours not in planned}
-    return {"adopted": ",".join(sorted(postponed | {_service_of(each.row) for each in adopted}))} if adopted else {}
 
 
 def _data_of_orphan(host: Json, row: Json) -> Iterator[_Loss]:

@@ -140,3 +140,12 @@ async def test_refusal_names_all_data_that_insisting_would_abandon() -> None:
     site.engines[node_id(2)].compose_containers.append(replace(ANONYMOUS, service="web", data=caches))
     refusal = str((await site.client.post(f"{PROJECT}/environments", STACK)).body)
     assert all(each in refusal for each in ("cache0", "and 2 more", "/var/lib/db"))
+
+
+@pytest.mark.parametrize("query", ["ignoreCompose=true", "adopted=my_db"])
+async def test_consent_for_the_data_that_was_found_does_not_cover_a_silent_host(query: str) -> None:
+    site = site_with(ANONYMOUS)
+    del site.engines[node_id(2)]
+    body = STACK | {"dockerCompose": FILE.replace("postgres", "postgres, volumes: [/db]")}
+    refused = await site.client.post(f"{PROJECT}/environments?{query}", body)
+    assert (refused.status, "no answer from h2" in str(refused.body)) == (409, True)
