@@ -315,6 +315,17 @@ def test_adoption_abandons_no_data_that_it_has_not_named(cluster: Cluster, docke
         cluster.node("h1", "stack", "rm", "split", "--yes", check=False)
 
 
+def test_up_after_an_adoption_that_was_cut_short_starts_on_the_data(cluster: Cluster, docker_compose: Path) -> None:
+    write_project(cluster, "cut", COMPOSE_FILE)
+    create = "docker exec cut-db-1 psql -c 'CREATE TABLE rows ()'"
+    shell(cluster, "h2", f"cd /run/cut; {docker_compose} up -d --wait; {create}; {docker_compose} stop")
+    kill = "until grep -q 'are kept' log; do sleep 0.01; done; kill -9 $!"
+    shell(cluster, "h2", f"cd /run/cut; node compose up -d --adopt >log 2>&1 & {kill}")
+    shell(cluster, "h2", "cd /run/cut; node compose up -d")
+    cluster.inside("h2", "cut_db_1", "psql", "-c", "TABLE rows")
+    cluster.node("h1", "stack", "rm", "cut", "--yes")
+
+
 def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster, docker_compose: Path) -> None:
     create = (
         f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"
