@@ -90,8 +90,8 @@ def _check_data_is_tracked(unit: _Unit) -> None:
         raise ApiError(
             "InvalidOption",
             f"a database would keep its data in {folder[:MAX_NAME]} through the mount of a system folder, which Corral"
-            " neither backs up nor protects from a second server: mount the data directory itself; if the data is"
-            f" disposable, add the label {MOVE_LABEL}=always",
+            " neither backs up nor protects from a second server: mount a volume or a folder of its own there; if the"
+            f" data is disposable, add the label {MOVE_LABEL}=always",
         )
 
 

@@ -206,6 +206,19 @@ def test_database_waits_for_a_server_that_reaches_its_folder_another_way(
     shell(cluster, "h2", f"docker rm -f {name}-backup {name}-other")
 
 
+def test_unknown_program_waits_for_a_server_within_a_system_folder_that_it_mounts(cluster: Cluster) -> None:
+    options = "-e POSTGRES_PASSWORD=a -v /var/lib/inner:/var/lib/postgresql/data"
+    shell(cluster, "h2", f"docker run -d --name inner {options} {IMAGE}")
+    create = "node service create wide/app nginx:1.8-alpine --create-stack -v /var/lib:/host --wait-timeout 30"
+    try:
+        rule = "io.rancher.scheduler.affinity:host_label=corral.host=h2"
+        refused = shell(cluster, "h2", f"{create} --label {rule}", check=False)
+        assert (refused.returncode != 0, "inner outside Corral" in refused.stderr) == (True, True), refused.stderr
+    finally:
+        cluster.node("h1", "stack", "rm", "wide", "--yes", check=False)
+        shell(cluster, "h2", "docker rm -f inner")
+
+
 def test_second_server_is_held_back_whatever_the_images_and_commands_of_both_are_called(cluster: Cluster) -> None:
     options = "-e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
     script = "export PGDATA=/pg/data; exec docker-entrypoint.sh postgres"

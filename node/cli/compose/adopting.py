@@ -34,6 +34,7 @@ from node.state.units import launches_of
 
 Json = dict[str, Any]
 
+DEFAULT_VOLUMES_FOLDER = "/var/lib/docker/volumes"
 DOCKER_TIMEOUT = 30.0
 """Seconds to wait for Docker's response. A stop has no limit here, because Docker applies the container's own."""
 
@@ -174,8 +175,13 @@ def _check_no_other_writer(session: ApiSession, containers: Sequence[Adoptable])
 
 def _writes_to(row: Json, name: str) -> bool:
     """Whether a container writes to the volume or folder `name`, or is a database with a mount within it."""
+    mounts = data_mounts(row)
     is_database = server_in(row.get("Command") or "") or database_kind(row["Image"])
-    return any(is_within(each, [name]) if is_database else each == name for each in data_mounts(row).values())
+    # Docker's list has no folder for an anonymous volume.
+    folders = (
+        each["Source"] or DEFAULT_VOLUMES_FOLDER for each in row.get("Mounts") or () if each["Destination"] in mounts
+    )
+    return name in mounts.values() or bool(is_database and any(is_within(each, [name]) for each in folders))
 
 
 def _project_volumes(config: ServiceConfig) -> dict[str, str]:

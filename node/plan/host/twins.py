@@ -25,7 +25,7 @@ from node.state.resources.volumes import (
     sources_of,
 )
 from node.state.rules.databases import MAX_COMMAND_CHARS, database_kind, find_data_directory, programs_in, server_in
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume, written_sources
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
@@ -86,7 +86,7 @@ class Twins:
 
     def _neighbours(self, row: Container) -> Iterator[Container]:
         """Yield the containers of other services that may mount something to which `row` writes."""
-        written = (name for name, writes in sources_of(row.launch).items() if writes)
+        written = written_sources(row.launch)
         prefixes = tuple("/" if is_folder(name) else name for name in written)  # Folders can contain each other.
         others = self._state.containers.values() if prefixes and not _accepts_writers(row.launch) else ()
         return (each for each in others if _may_share(row, each, prefixes) and not _accepts_writers(each.launch))
@@ -148,7 +148,7 @@ class Twins:
         launch, service = row.launch, self._state.services.get(row.service_id or 0)
         if service and contested_volume(service, self._shared, stack=self._state.stacks[service.stack_id].name):
             return {}
-        written = (name for name, writes in sources_of(launch).items() if writes and name not in launch.shared_volumes)
+        written = (name for name in written_sources(launch) if name not in launch.shared_volumes)
         return {self._location(row, name): name for name in written}
 
     def _location(self, row: Container, name: str) -> object:

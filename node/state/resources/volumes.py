@@ -35,9 +35,9 @@ MAX_NAME = 255
 MAX_DEPTH = 12
 """Maximum number of a folder's ancestors that are indexed. Overlaps with deeper ancestors are not detected."""
 _PLAIN = VolumeOptions()
-_SYSTEM_FOLDERS = frozenset({
-    "/", "/etc", "/tmp", "/usr", "/var", "/var/lib", "/var/log", "/var/lib/docker", "/var/lib/docker/volumes",
-})  # fmt: skip
+DATA_ROOTS = frozenset({"/", "/var", "/var/lib", "/var/lib/docker", "/var/lib/docker/volumes"})
+"""The system folders below which a host's volumes and databases usually are."""
+_SYSTEM_FOLDERS = DATA_ROOTS | {"/etc", "/tmp", "/usr", "/var/log"}
 """Containers mount these to look at whichever host they are on; a folder below them may hold data."""
 _SYSTEM_TREES = (
     "/bin", "/boot", "/dev", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/tmp/.X11-unix", "/usr/bin",

@@ -60,16 +60,20 @@ def find_data_directory(
     The path is empty or starts with a slash. `mounts` has the source of each writable mount by its normalised target.
     """
     command = f" {command}"[:MAX_COMMAND_CHARS]
-    option = _FOLDER_OPTION.search(command)
-    folder = option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
-    if found := locate_in_mounts(folder, mounts):
+    if found := locate_in_mounts(_configured_directory(kind, command, variables), mounts):
         return found
     name = mounts.get(_likely_data_mount(mounts, command))
     return None if name is None else (name, "")
 
 
+def _configured_directory(kind: str, command: str, variables: Mapping[str, str]) -> str:
+    """Return a server's data directory in its container, unless its image or a config file changes that."""
+    option = _FOLDER_OPTION.search(f" {command}"[:MAX_COMMAND_CHARS])
+    return option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
+
+
 def untracked_data_directory(launch: LaunchConfig) -> str | None:
-    """Return the host's folder in which a database keeps its data, if it mounts only a system folder above that.
+    """Return the host's folder in which a database keeps its data, if it reaches that by mounting a system path.
 
     Mounts such as `/var/lib` do not count as data, so nothing would keep that server on its host, or a second one off.
     """
@@ -79,9 +83,8 @@ def untracked_data_directory(launch: LaunchConfig) -> str | None:
         return None
     listed = mounts_with_targets(launch.data_volumes, with_system=True)
     mounts = {target: name for name, target, writes in listed if writes}
-    source, rest = find_data_directory(kind, command, launch.environment, mounts) or ("", "")
-    folder = source.rstrip("/") + rest
-    return folder if rest and is_folder(source) and is_system_path(source) and not is_system_path(folder) else None
+    source, rest = locate_in_mounts(_configured_directory(kind, command, launch.environment), mounts) or ("", "")
+    return (source.rstrip("/") + rest or "/") if is_folder(source) and is_system_path(source) else None
 
 
 def locate_in_mounts(path: str, mounts: Mapping[str, str]) -> tuple[str, str] | None:

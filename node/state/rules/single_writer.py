@@ -10,7 +10,17 @@ from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, State
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, path_of
-from node.state.resources.volumes import MAX_NAME, is_within, local_data, may_lose_data, sources_of
+from node.state.resources.volumes import (
+    DATA_ROOTS,
+    MAX_NAME,
+    is_folder,
+    is_system_path,
+    is_within,
+    local_data,
+    may_lose_data,
+    mounts_with_targets,
+    sources_of,
+)
 from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
 from node.state.units import launches_of
 
@@ -44,11 +54,21 @@ def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
     return any(not own.isdisjoint(split_rule(rule, path)) for rule in rules)
 
 
+def written_sources(launch: LaunchConfig) -> tuple[str, ...]:
+    """Return the volumes and folders through which a container can write to data.
+
+    The DATA_ROOTS count here, although they tie no container to a host. Other system paths are left out.
+    """
+    mounts = mounts_with_targets(launch.data_volumes, with_system=True)
+    names = dict.fromkeys(name for name, _, writes in mounts if writes)
+    return tuple(name for name in names if name in DATA_ROOTS or not (is_folder(name) and is_system_path(name)))
+
+
 def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
     if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
         return ()
-    return tuple(name for name, writes in sources_of(launch).items() if writes)
+    return written_sources(launch)
 
 
 def with_slot_of(state: State, host: Host, row: Container) -> Host:
@@ -79,9 +99,10 @@ def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, st
     is_pinned = any(each.requested_host_id is not None for each in launches)
     spreads = not is_pinned and has_data_per_host(launches, f"{stack}/{service.name}")
     for launch in (each for each in launches if not may_lose_data(each)):
-        exempt = {name for name in local_data(launch) if not is_within(name, shared)} if spreads else set()
+        local = (*local_data(launch), *DATA_ROOTS)
+        exempt = {name for name in local if not is_within(name, shared)} if spreads else set()
         exempt |= launch.shared_volumes
-        if name := next((name for name, writes in sources_of(launch).items() if writes and name not in exempt), None):
+        if name := next((name for name in written_sources(launch) if name not in exempt), None):
             return name[:MAX_NAME]
     return None
 

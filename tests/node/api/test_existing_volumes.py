@@ -264,7 +264,10 @@ async def test_request_works_as_before_until_all_hosts_are_upgraded() -> None:
         ({"imageUuid": "docker:own", "dataVolumes": ["/:/host"], "environment": {"PGDATA": "/host/pg"}}, "/pg"),
         ({"imageUuid": "docker:own", "dataVolumes": ["/var:/v"], "command": ["mysqld", "--datadir=/v/a"]}, "/var/a"),
         ({"dataVolumes": ["/:/host", "/pg:/host/pg"], "environment": {"PGDATA": "/host/pg"}}, None),
-        ({"dataVolumes": ["/dev/shm:/var/lib/postgresql"]}, None),
+        ({"dataVolumes": ["/dev/shm:/var/lib/postgresql"]}, "/dev/shm/data"),
+        ({"dataVolumes": ["/dev/shm:/var/lib/postgresql"], "labels": {"corral.move": "always"}}, None),
+        ({"imageUuid": "docker:redis", "dataVolumes": ["/tmp:/data"]}, "/tmp"),
+        ({"dataVolumes": ["/tmp:/data", "/run/postgresql:/run/postgresql"]}, None),
         ({"imageUuid": "docker:monitor", "dataVolumes": ["/var/lib:/var/lib"]}, None),
     ],
 )

@@ -234,3 +234,9 @@ def test_script_in_an_own_database_image_is_a_twin_in_both_directions() -> None:
     server, script = created(state)
     assert not started(state, make(state.containers[1]), script)
     assert not started(state, server, make(state.containers[2]))
+
+
+@pytest.mark.parametrize(("mount", "expected"), [("/var/lib:/data", [1]), ("/:/host:ro", [1, 2]), ("/tmp:/t", [1, 2])])
+def test_system_folder_that_contains_data_makes_twins(mount: str, expected: list[int]) -> None:
+    state = pair({"data_volumes": (mount,)}, {"data_volumes": (mount,)})
+    assert started(state, *created(state)) == expected

@@ -129,3 +129,11 @@ def test_upgrade_gives_a_volume_no_second_writer_unless_it_asks_for_that(before:
     state = settled(database(scale=2, launch=before))
     assert "2 containers of db would write to db" in refusal(state, c.UpgradeService(id=1, **WRITERS[0]))
     done(state, c.UpgradeService(id=1, launch=launch(data_volumes=DATA, labels={VOLUMES_LABEL: "shared"})))
+
+
+@pytest.mark.parametrize("folder", ["/", "/var/lib"])
+def test_system_folder_that_contains_data_gets_one_writer_per_host(folder: str) -> None:
+    mounts = (f"{folder}:/host",)
+    state = database(launch=launch(data_volumes=mounts))
+    assert f"would write to {folder}," in refusal(state, c.UpdateService(id=1, scale=2))
+    assert scaled(database(launch=launch(data_volumes=mounts, labels=PER_HOST)), 2).services[1].scale == 2
