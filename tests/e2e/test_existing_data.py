@@ -361,6 +361,8 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
         assert "/uploads" in outcomes[1].stderr
         shell(cluster, "h1", deploy("other", "nginx:1.8-alpine"))
+        unknown = shell(cluster, "h1", f"{deploy('unknown', '127.0.0.1:1/app')} 2>&1", check=False)
+        assert (unknown.returncode, unknown.stdout.count("Pulling"), "`node pull" in unknown.stdout) == (1, 1, True)
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
         shell(cluster, "h1", f"{advice}; {photos}; node host label h2 corral.data-search-")
     finally:
