@@ -249,8 +249,8 @@ async def _announce(node: Node, welcome: str) -> None:
         log.warning("ACCESS CONTROL IS OFF: anyone who reaches port %d administers this cluster", identity.api_port)
     if welcome:
         try:
-            sys.stdout.write(welcome)
-            sys.stdout.flush()
+            # Unbuffered: Python would retry a failed flush at exit, and then exit with 120.
+            os.write(sys.stdout.fileno(), welcome.encode(sys.stdout.encoding))
         except (OSError, ValueError) as error:  # No reader, or a terminal without these characters.
             log.warning("the welcome could not be printed: %s", error)
     with trio.move_on_after(ACTIVE_TIMEOUT) as waiting:

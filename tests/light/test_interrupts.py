@@ -100,7 +100,7 @@ def test_interrupted_start_leaves_nothing_or_a_whole_cluster(light: LightCluster
 def test_node_goes_on_when_what_reads_its_first_words_has_gone(light: LightCluster) -> None:
     node = light.host()
     words = ["start", *node.flags(), "--access-control", "none"]
-    light.launch(node, words, within=["bash", "-c", 'exec "$@" > >(true)', "bash"])
+    light.launch(node, words, within=["env", "-u", "PYTHONUNBUFFERED", "bash", "-c", 'exec "$@" > >(true)', "bash"])
     light.wait_active(node)
     assert node.cluster() is not None
     assert light.stop(node) == 0
