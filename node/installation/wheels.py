@@ -5,8 +5,10 @@ compressed: compression libraries differ in their output.
 """
 
 import base64
+import csv
 import hashlib
 import io
+import os
 import re
 import sys
 import threading
@@ -80,7 +82,13 @@ def _cached_dependencies() -> bytes:
 def digests() -> tuple[str, str]:
     """Return the SHA-256 of the wheel and that of the dependencies; make the first call in a thread."""
     with _packing:
-        return package_digest(), hashlib.sha256(_zip(pack_dependencies(), zipfile.ZIP_DEFLATED)).hexdigest()
+        return package_digest(), _dependencies_digest()
+
+
+@lru_cache(maxsize=1)
+def _dependencies_digest() -> str:
+    """Return the digest from a cache of its own, so that callers who have waited for the first do not pack again."""
+    return hashlib.sha256(_zip(pack_dependencies(), zipfile.ZIP_DEFLATED)).hexdigest()
 
 
 def pack_dependencies(environment: Path | None = None) -> Iterator[tuple[str, bytes]]:
@@ -100,20 +108,23 @@ def pack_dependencies(environment: Path | None = None) -> Iterator[tuple[str, by
             waiting += [re.split(r"[^\w.-]", each)[0] for each in found.requires or () if "extra ==" not in each]
     for name, package in sorted(needed.items()):
         tags = [each.split("-") for each in re.findall(r"^Tag: (\S+)", package.read_text("WHEEL") or "", re.MULTILINE)]
-        if name != "corral" and tags and package.files:
+        if name != "corral" and tags and package.read_text("RECORD"):
             tag = "-".join(".".join(sorted(set(part))) for part in zip(*tags, strict=True))
             yield f"{name}-{package.version}-{tag}.whl", _pack_installed(package)
 
 
 def _pack_installed(package: Distribution) -> bytes:
     files, info = {}, ""
-    for file in sorted(package.files or ()):
-        is_info = len(file.parts) == 2 and file.parts[0].endswith(".dist-info")
-        info = file.parts[0] if is_info else info
+    root = package.locate_file("")
+    # Strings, since pathlib would take most of the time for these thousands of files.
+    paths = (row[0].split("/") for row in csv.reader((package.read_text("RECORD") or "").splitlines()) if row)
+    for parts in sorted(paths):
+        name, is_info = "/".join(parts), len(parts) == 2 and parts[0].endswith(".dist-info")
+        info = parts[0] if is_info else info
         # Console scripts lie outside site-packages, and pip regenerates them.
-        if file.parts[0] != ".." and file.suffix != ".pyc" and not (is_info and file.name in _EXCLUDED_METADATA):
-            with suppress(FileNotFoundError):  # An image may have left it out.
-                files[file.as_posix()] = file.read_binary()
+        if parts[0] != ".." and not name.endswith(".pyc") and not (is_info and parts[1] in _EXCLUDED_METADATA):
+            with suppress(FileNotFoundError), open(f"{root}/{name}", "rb", buffering=0) as file:  # Images omit some.
+                files[name] = file.read()
     return _pack(files, info)
 
 
@@ -150,13 +161,23 @@ def _read_package(name: str) -> dict[str, bytes]:
     assert spec is not None
     assert spec.origin is not None
     root = Path(spec.origin).parent
-    paths = sorted(path for path in root.rglob("*") if path.is_file() and not _is_left_out(path.relative_to(root)))
-    return {f"{name}/{path.relative_to(root).as_posix()}": path.read_bytes() for path in paths}
+    return {f"{name}/{path.as_posix()}": (root / path).read_bytes() for path in _list_files(root, Path())}
+
+
+def _list_files(root: Path, folder: Path) -> Iterator[Path]:
+    """Yield the packaged files below `root / folder`, sorted and relative to `root`."""
+    for entry in sorted(os.scandir(root / folder), key=lambda each: each.name):
+        if _is_left_out(path := folder / entry.name):
+            continue
+        if entry.is_dir(follow_symlinks=False):
+            yield from _list_files(root, path)
+        elif entry.is_file():
+            yield path
 
 
 def _is_left_out(path: Path) -> bool:
     """Whether a package has no use for a file: compiled code, and what the web pages in `web/dist` were made from."""
-    return "__pycache__" in path.parts or (path.parts[0] == "web" and path.parts[1] != "dist")
+    return "__pycache__" in path.parts or (path.parts[0] == "web" and path.parts[1:2] not in ((), ("dist",)))
 
 
 def _record(files: dict[str, bytes], info: str) -> bytes:

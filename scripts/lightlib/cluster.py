@@ -151,7 +151,7 @@ class LightNode:
         path: str,
         body: object = None,
         *,
-        timeout: float = 15.0,
+        timeout: float = PATIENCE,
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> Answer:
         """Send one request to this node's API; OSError where it breaks."""
