@@ -14,8 +14,13 @@ STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 def hold_signals() -> None:
-    """Block SIGTERM and SIGINT across an exec, until the new program calls `catch_signals`."""
+    """Block SIGTERM and SIGINT across an exec, until the new program calls `catch_signals`.
+
+    The mask covers only this thread. A SIGINT that an idle worker thread receives before the exec ends the process
+    instead, because Python's handler would only set a flag that the exec discards.
+    """
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 def catch_signals() -> None:

@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -70,7 +71,7 @@ def test_interrupted_join_says_whether_this_host_is_a_member(
     hosts = [row["name"] for row in hosts_of(cluster)]
     if is_member:
         assert newcomer.name in hosts
-        assert "is a member" in ran.err
+        assert "is a member" in ran.err or ran.code == -signal.SIGINT, ran
         cluster.start(newcomer)
         cluster.kill(newcomer)
     elif newcomer.name in hosts:
@@ -149,3 +150,24 @@ def test_interrupted_command_is_all_or_nothing(cluster: LightCluster, after: flo
     names = [row["name"] for row in node.ask("GET", "/v1/environments?limit=-1").body["data"]]
     assert names.count(name) == (1 if ran.code == 0 else names.count(name))
     assert names.count(name) <= 1
+
+
+HANDOVER = """
+import os, sys, threading, time
+from node.installation.startup_signals import hold_signals
+threading.Thread(target=time.sleep, args=[60], daemon=True).start()
+daemon = "from node.installation.startup_signals import *; catch_signals(); sys.stdin.read()"
+padding = ["x"] * 100_000  # Keeps the kernel busy before it ends the other thread.
+hold_signals()
+os.write(1, b".")
+os.execv(sys.executable, [sys.executable, "-c", daemon, *padding])
+"""
+
+
+@pytest.mark.parametrize("after", [0, 0.005, 0.02])
+def test_interrupt_is_not_lost_to_a_worker_thread_while_the_command_becomes_the_daemon(after: float) -> None:
+    pipe = subprocess.PIPE
+    with subprocess.Popen([sys.executable, "-c", HANDOVER], cwd=ROOT, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+        assert process.stdout is not None
+        process.stdout.read(1)
+        assert interrupt(process, after).code in (INTERRUPTED, -signal.SIGINT)
