@@ -11,12 +11,14 @@ from functools import cache
 from posixpath import normpath
 from typing import NamedTuple
 
+import trio
+
 from node import commands as c
 from node.api.calls.call import Call
 from node.api.existing_volumes import check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import Host, LaunchConfig, ServiceConfig
+from node.model import Host, LaunchConfig, PullTask, ServiceConfig
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import (
@@ -40,6 +42,10 @@ ADOPTED = "adopted"
 """The query parameter that exempts only some services, by their names in Docker Compose, separated by commas."""
 MAX_NAMED = 8
 """Most containers, and most volumes and folders of each, that an error names."""
+MAX_PULLED = 16
+"""Most images that one request pulls."""
+PULL_TIMEOUT = 15.0
+"""Seconds that a request waits for its pulls, which go on afterwards. Clients give up after 30."""
 
 
 class _Creation(NamedTuple):
@@ -113,7 +119,7 @@ def _names_of(services: Iterable[ServiceConfig]) -> set[str]:
 async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host], answered: Set[int]) -> None:
     """Raise ApiError if a service with an anonymous volume could run on a host whose id is not in `answered`.
 
-    The other hosts tell which volumes an image declares. If none has the image, the error names it in `missingImage`.
+    The other hosts tell which volumes an image declares, after a pull if necessary. An unknown image is refused.
     """
     if not (silent := silent_hosts(hosts, answered)):
         return
@@ -124,19 +130,39 @@ async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host],
         for launch in launches_of(service.launch, service.sidekicks)
         if not (launch.is_balancer or may_lose_data(launch))
     ]
-    images = {launch.image for _, launch, _ in at_risk}
-    declared = await call.node.volumes.find_image_volumes([host for host in hosts if host.id in answered], images)
+    images, others = {launch.image for _, launch, _ in at_risk}, [host for host in hosts if host.id in answered]
+    declared = await call.node.volumes.find_image_volumes(others, images)
+    if outcomes := await _pull(call, new.environment_id, images - declared.keys()):
+        declared |= await call.node.volumes.find_image_volumes(others, outcomes)
     async for service, launch, allowed in with_checkpoints(at_risk):
         if paths := _anonymous_paths(launch, declared.get(launch.image, ())):
             data = f"the data in {min(paths)[:MAX_NAME]} of {service.name}, if Docker Compose has run it there"
             check_none_silent(allowed, data)
         if launch.image not in declared:
-            image = launch.image[:MAX_NAME]
-            detail = (
-                f"no answer from {allowed[0].name}, so only services without data can be created, and no other host has"
-                f" the image of {service.name} to check that: run `node pull {image}`, and try again"
-            )
-            raise ApiError("Conflict", detail, extra={"missingImage": image})
+            why = outcomes.get(launch.image, "too many images at once")
+            check_none_silent(allowed, f"data of {service.name}, whose image was not checked for volumes ({why})")
+
+
+async def _pull(call: Call, environment_id: int, images: Set[str]) -> dict[str, str]:
+    """Pull up to MAX_PULLED `images`, and wait at most PULL_TIMEOUT. Returns why each one may still be missing."""
+    replica, task_ids = call.node.replica, list[int]()
+    for image in sorted(images)[:MAX_PULLED]:
+        task = c.CreatePullTask(uuid=call.new_uuid(), environment_id=environment_id, image=image)
+        task_ids.append((await replica.submit(task)).id or 0)
+
+    def tasks() -> list[PullTask]:
+        return [row for each in task_ids if (row := replica.state.pull_tasks.get(each))]
+
+    with trio.move_on_after(PULL_TIMEOUT):
+        while not all(row.finished or any(each.status == "done" for each in row.hosts) for row in tasks()):
+            await replica.wait_changed(replica.state)
+    return {row.image: _describe_pull(row) for row in tasks()}
+
+
+def _describe_pull(task: PullTask) -> str:
+    if task.finished is None:
+        return "it is still being pulled, so another attempt in a minute may succeed"
+    return next((each.message for each in task.hosts if each.message), "no other host has it")
 
 
 def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
@@ -158,7 +184,7 @@ def _anonymous_paths(launch: LaunchConfig, image_volumes: Iterable[str]) -> set[
     """Return the paths at which a container gets an anonymous volume. `image_volumes` are those of its image."""
     mounted = {target for _, target, _ in mounts_with_targets(launch.data_volumes, with_system=True)}
     declared = (*image_volumes, *(each for each in launch.data_volumes if ":" not in each))
-    return set(map(normpath, declared)).difference(mounted, launch.tmpfs)
+    return set(map(normpath, declared)).difference(mounted, map(normpath, launch.tmpfs))
 
 
 def _data_on(call: Call, host: Host) -> Iterator[str]:

@@ -6,6 +6,7 @@ Folders are in /var/lib, because each lab host has its own, also after a reboot.
 import re
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -339,6 +340,21 @@ def test_up_after_an_adoption_that_was_cut_short_starts_on_the_data(cluster: Clu
     cluster.node("h1", "stack", "rm", "cut", "--yes")
 
 
+@contextmanager
+def only_in_a_registry(cluster: Cluster, image: str) -> Iterator[str]:
+    """Serve an image from a registry on h1, and yield its name there, which no host has."""
+    config = "{version: 0.1, storage: {inmemory: {}}, http: {addr: '127.0.0.1:5000'}}"
+    serve = ["sh", "-c", f'echo "{config}" >/run/registry.yml; exec docker-registry serve /run/registry.yml']
+    registry, name = cluster.lab.spawn("h1", serve, cluster.lab.log_path("h1", "registry")), "127.0.0.1:5000/app"
+    try:
+        eventually(lambda: "listening on" in registry.output(), "the registry listens")
+        shell(cluster, "h1", f"docker tag {image} {name}; docker push {name}; docker rmi {name}")
+        yield name
+    finally:
+        registry.kill()
+        registry.wait(10)
+
+
 def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluster, docker_compose: Path) -> None:
     create = (
         f"node service create away/db {IMAGE} --create-stack -e POSTGRES_PASSWORD=a -v away:/var/lib/postgresql/data"
@@ -362,7 +378,9 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         assert "/uploads" in outcomes[1].stderr
         shell(cluster, "h1", deploy("other", "nginx:1.8-alpine"))
         unknown = shell(cluster, "h1", f"{deploy('unknown', '127.0.0.1:1/app')} 2>&1", check=False)
-        assert (unknown.returncode, unknown.stdout.count("Pulling"), "`node pull" in unknown.stdout) == (1, 1, True)
+        assert (unknown.returncode, "not checked for volumes" in unknown.stdout) == (1, True), unknown.stdout
+        with only_in_a_registry(cluster, "nginx:1.8-alpine") as image:
+            shell(cluster, "h1", deploy("unknown", image))
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
         shell(cluster, "h1", f"{advice}; {photos}; node host label h2 corral.data-search-")
     finally:
@@ -370,7 +388,7 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         cluster.start("h2")
     eventually(lambda: shell(cluster, "h1", create, check=False).returncode == 0, "h2 answers again")
     assert "r-away_db_1" in cluster.docker_names("h2")
-    for stack in ("away", "photos", "other"):
+    for stack in ("away", "photos", "other", "unknown"):
         cluster.node("h1", "stack", "rm", stack, "--yes")
 
 

@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 
 from node.cli.balancer_reloads import wait_for_stack_routes
-from node.cli.client import ApiFailure
 from node.cli.commands.pulls import check_pulled, has_other_build, wait_for_pull
 from node.cli.compose.files import find_commit
 from node.cli.compose.jobs import Job, errors_about, run_jobs
@@ -314,7 +313,7 @@ class Deployment:
                     elif each.kind == "service" and "remove" not in each.steps:
                         say(self._event(each.name, "Creating"))
                         if each.wanted and "create" in each.steps:
-                            self._create_service(each.wanted)
+                            self.stack.create(each.wanted, isolated=self.project.isolates_new_stack)
                         say(self._event(each.name, "Created"))
             for each in plan:
                 if each.wanted and "create" in each.steps:
@@ -322,19 +321,6 @@ class Deployment:
         except KeyboardInterrupt:
             raise Interrupted("some services may be created, and are not started", try_="run this again") from None
         headline(f"Project [{self.stack.name}]: Project created")
-
-    def _create_service(self, service: ComposeService) -> None:
-        """Create a service, and pull each image that the API has to inspect first because a host is down."""
-        pulled = set[str]()
-        while True:
-            try:
-                return self.stack.create(service, isolated=self.project.isolates_new_stack)
-            except ApiFailure as failure:
-                if not (image := failure.body.get("missingImage")) or image in pulled:
-                    raise
-                pulled.add(image)
-                labels = {key: rule for key, rule in service.config.launch.labels.items() if key.startswith(HOST_LABEL)}
-                self._pull_image(image, {"mode": "all", "labels": labels})  # One host that succeeds is enough.
 
     def _connect(self, name: str, wanted: ComposeService) -> None:
         with errors_about("service", name):
@@ -472,7 +458,7 @@ class Deployment:
         With `cached`, only hosts that already have an image pull it. Returns the names of the services that run another
         digest than the one pulled.
         """
-        outdated, self._has_pulled = set[str](), True
+        session, outdated, self._has_pulled = self.stack.session, set[str](), True
         configs = [self.project.services[name].config for name in names if name in self.project.services]
         pulls = {
             (launch.image, tuple(pair for pair in config.launch.labels.items() if pair[0].startswith(HOST_LABEL))): None
@@ -482,19 +468,15 @@ class Deployment:
             and not (launch.is_balancer or is_local(launch.image) or launch.image in self.project.builds)
         }
         for image, labels in pulls:
-            task = self._pull_image(image, {"mode": "cached" if cached else "all", "labels": dict(labels)})
+            self.report.info(f"Pulling {image}")
+            body = {"image": image, "mode": "cached" if cached else "all", "labels": dict(labels)}
+            task = wait_for_pull(session, session.client.post(f"{session.scope}/pulltasks", body))
             check_pulled(task)
             if message_of(task):
                 self.report.warn(message_of(task))
             self.report.info(f"Finished pulling {image}")
             outdated |= {name for name in names if has_other_build(task, self.stack.find(name) or {})}
         return outdated
-
-    def _pull_image(self, image: str, options: Json) -> Json:
-        """Run a pull task with the API's `options`, and return its row when all hosts have succeeded or failed."""
-        session = self.stack.session
-        self.report.info(f"Pulling {image}")
-        return wait_for_pull(session, session.client.post(f"{session.scope}/pulltasks", {"image": image, **options}))
 
     def begin_replacing(self, old: str, new: str, strategy: Json) -> None:
         """Start a rolling replacement of the service `old` by the service `new`, without waiting for its end.

@@ -3,7 +3,9 @@
 from typing import Any
 
 import pytest
+import trio
 from msgspec.structs import replace
+from trio.testing import MockClock
 
 from node import commands as c
 from node.api.compose_projects import MAX_NAMED
@@ -89,7 +91,7 @@ async def test_container_refuses_a_service_of_another_name(is_running: bool) -> 
         ("wiki", 409),
         ("nginx, volumes: [/uploads]", 409),
         ("nginx", 201),
-        ("wiki, tmpfs: [/uploads]", 201),
+        ("wiki, tmpfs: [/uploads/]", 201),
         ("wiki, volumes: ['/srv:/uploads:ro']", 201),
         ("wiki, labels: [corral.move=always]", 201),
         ("wiki, labels: ['io.rancher.scheduler.affinity:host_label=corral.host=h1']", 201),
@@ -104,15 +106,28 @@ async def test_silent_host_refuses_exactly_the_services_with_an_anonymous_volume
     assert (answer.status, "h3, which may have the data in /uploads" in str(answer.body)) == (status, status == 409)
 
 
-async def test_image_that_no_host_has_is_not_taken_for_one_without_volumes() -> None:
-    site = Site()
-    del site.engines[node_id(3)]
-    for engine in site.engines.values():
-        engine.images = set()
-    refused = await site.client.post(f"{PROJECT}/environments", STACK)
-    assert (refused.status, refused.body["missingImage"]) == (409, "postgres")
-    site.engines[node_id(2)].load("postgres")
-    assert (await site.client.post(f"{PROJECT}/environments", STACK)).status == 201
+@pytest.mark.parametrize(
+    ("seconds", "error", "status", "said"),
+    [(1, None, 201, ""), (1, "no such manifest", 409, "no such manifest"), (60, None, 409, "still being pulled")],
+)
+async def test_image_that_no_host_has_is_pulled_and_never_taken_for_one_without_volumes(
+    autojump_clock: MockClock, seconds: int, error: str | None, status: int, said: str
+) -> None:
+    site = Site(state=with_stack(grown(2)))
+    del site.engines[node_id(2)]
+    site.engines[node_id(1)].images = set()
+
+    async def pull() -> None:
+        await trio.sleep(seconds)
+        [task] = site.replica.state.pull_tasks.values()
+        site.engines[node_id(1)].images = set() if error else {task.image}
+        for number in (1, 2) if error else (1,):
+            site.replica.apply(c.ReportPull(id=task.id, node=node_id(number), error=error))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(pull)
+        answer = await site.client.post(f"{PROJECT}/environments", STACK)
+    assert (answer.status, said in str(answer.body)) == (status, True)
 
 
 async def test_empty_stack_asks_no_host() -> None:
