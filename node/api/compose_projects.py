@@ -38,8 +38,6 @@ from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
 """The query parameter that exempts all containers that were found, with the value `true`, but no silent host."""
-ADOPTED = "adopted"
-"""The query parameter that exempts only some services, by their names in Docker Compose, separated by commas."""
 MAX_NAMED = 8
 """Most containers, and most volumes and folders of each, that an error names."""
 MAX_PULLED = 16
@@ -79,11 +77,9 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     await _check_silent_hosts(call, new, hosts, replies.keys())
     if call.query.get(IGNORE_COMPOSE) == "true":
         return
-    adopted = set(call.query.get(ADOPTED, "").split(","))
-    found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()) if each.service not in adopted)
+    found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()))
     if conflicts := await _find_conflicts(call, new, found):
-        message = _describe(conflicts, is_adopting=ADOPTED in call.query)
-        raise ApiError("Conflict", message if is_privileged else _describe_briefly(new.stack))
+        raise ApiError("Conflict", _describe(conflicts) if is_privileged else _describe_briefly(new.stack))
 
 
 async def _find_conflicts(call: Call, new: _Creation, found: Iterable[_Found]) -> list[_Found]:
@@ -194,18 +190,13 @@ def _data_on(call: Call, host: Host) -> Iterator[str]:
     yield from (name for row in call.index.containers_of_host.get(host.id, ()) for name in local_data(row.launch))
 
 
-def _describe(conflicts: Sequence[_Found], *, is_adopting: bool) -> str:
+def _describe(conflicts: Sequence[_Found]) -> str:
     with_folders = [host.name for host, container in conflicts if any(map(is_folder, container.data))]
     here = f" --here` in its folder on {with_folders[0]}" if with_folders else "`"
     advice = (
         f"take the project over with `node compose up -d --adopt{here}, or use another name; to go on without all that"
         " data, add --abandon-data, or remove the containers"
     )
-    if is_adopting:
-        advice = (
-            "--adopt takes over the containers of one host only, so move those and their data there first; to go on"
-            " without that data, remove the containers"
-        )
     return f"Docker Compose has {_join('; ', [_title(*each) for each in conflicts])}: {advice}"
 
 

@@ -314,19 +314,20 @@ def test_adoption_names_all_that_it_would_harm_and_its_advice_saves_the_database
     cluster.node("h1", "stack", "rm", "todo", "--yes")
 
 
-def test_adoption_abandons_no_data_that_it_has_not_named(cluster: Cluster, docker_compose: Path) -> None:
-    service = "{image: nginx:1.8-alpine, volumes: [/files]}"
-    enter = f"mkdir -p /run/split; cd /run/split; echo 'services: {{web: {service}, db: {service}}}' >compose.yaml"
-    adopt = f"{enter}; node compose up -d --adopt --here --abandon-data"
-    for host, name in (("h1", "db"), ("h2", "web")):
-        shell(cluster, host, f"{enter}; {docker_compose} up -d {name}")
+def test_adoption_on_one_host_names_the_data_of_the_project_on_another(cluster: Cluster, docker_compose: Path) -> None:
+    file = "{services: {db: {image: nginx:1.8-alpine, volumes: [files:/files]}}, volumes: {files: {}}}"
+    enter = f"mkdir -p /run/split; cd /run/split; echo '{file}' >compose.yaml"
+    adopt = f"{enter}; node compose up -d --adopt --here --yes"
+    for host, verb in (("h1", "up -d"), ("h2", "create")):
+        shell(cluster, host, f"{enter}; {docker_compose} {verb}")
     try:
         refused = shell(cluster, "h2", adopt, check=False)
         assert (refused.returncode, "split-db-1 on h1" in refused.stderr) == (1, True), refused.stderr
-        shell(cluster, "h1", "docker rm -fv split-db-1")
-        shell(cluster, "h2", adopt)
+        said = shell(cluster, "h2", f"{adopt} --abandon-data 2>&1").stdout
+        assert "leaving behind /files of split-db-1 on h1" in said
     finally:
         cluster.node("h1", "stack", "rm", "split", "--yes", check=False)
+        shell(cluster, "h1", "docker rm -f split-db-1")
 
 
 def test_up_after_an_adoption_that_was_cut_short_starts_on_the_data(cluster: Cluster, docker_compose: Path) -> None:
@@ -381,6 +382,8 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         assert (unknown.returncode, "not checked for volumes" in unknown.stdout) == (1, True), unknown.stdout
         with only_in_a_registry(cluster, "nginx:1.8-alpine") as image:
             shell(cluster, "h1", deploy("unknown", image))
+        adopt = f"cd /run/other; {docker_compose} -p half create; node compose -p half up -d --adopt --here"
+        assert "on h2, which is down" in shell(cluster, "h1", f"{adopt} 2>&1 && exit 1; true").stdout
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
         shell(cluster, "h1", f"{advice}; {photos}; node host label h2 corral.data-search-")
     finally:

@@ -16,7 +16,7 @@ from node.cli.commands.compose_containers import down, exec_
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import one_off_body, run_container, run_options
-from node.cli.compose.adopting import prepare_adoption, take_over
+from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
@@ -295,9 +295,9 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         )
     plan = deployment.plan(services, options)
     abandons_data = options.abandon_data
-    adopted = prepare_adoption(deployment, plan, abandons_data=abandons_data, yes=yes or only_plan) if adopts else []
-    if abandons_data and not adopts:
-        deployment.stack.compose_exemptions = {"ignoreCompose": "true"}
+    adopted = find_adoptable(deployment, plan, abandons_data=abandons_data, yes=yes or only_plan) if adopts else []
+    if abandons_data or adopts:
+        deployment.stack.creation_query["ignoreCompose"] = "true"
     if only_plan:
         for each in adopted:
             session.note(f"would stop {each.title}")

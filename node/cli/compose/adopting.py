@@ -1,6 +1,6 @@
 """`compose up --adopt`: stops the containers that Docker Compose runs for a project, so that the stack can take over.
 
-The API refuses the stack if a container with data is not taken over: see node.api.compose_projects.
+An adoption examines the project on all hosts, and so replaces the check of node.api.compose_projects.
 
 The containers are never removed. They are reached through each host's Docker socket, as with `node docker`, so only
 owners of the environment and administrators can adopt a project.
@@ -8,7 +8,7 @@ owners of the environment and administrators can adopt a project.
 
 import base64
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import product
@@ -62,12 +62,10 @@ class _Loss(NamedTuple):
     advice: str
 
 
-def prepare_adoption(
+def find_adoptable(
     deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool, yes: bool
 ) -> list[Adoptable]:
-    """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing in the cluster.
-
-    The deployment's later requests exempt the services that were examined here from the API's check, and no others.
+    """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
 
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or if a
     service would not work as its container did. Leaving data behind needs `abandons_data`. Leaving containers of the
@@ -78,17 +76,19 @@ def prepare_adoption(
         try_ = "add --upgrade, or remove the services first with `node compose rm`"
         raise CliError(f"the stack has {', '.join(outdated)} with other settings than the files", try_=try_)
     pins = {host_of(each.wanted.config) for each in plan if each.wanted}
-    hosts = [host for host in session.list("host", removed_null="") if pins & {"", host["name"].lower()}]
+    hosts = session.list("host", removed_null="")
     down = [host["name"] for host in hosts if host.get("agentState") in UNREACHABLE_STATES]
     configs = {each.name: each.wanted.config for each in plan if each.wanted}
-    found, staying, losses = list[Adoptable](), list[Json](), list[_Loss]()
+    found, staying = list[Adoptable](), list[Json]()
+    losses = [_Loss(f"any containers on {name}, which is down", "try again when that host is back") for name in down]
     for host, row in _find_containers(deployment, [host for host in hosts if host["name"] not in down]):
-        if (name := project.names.get(_service_of(row), "")) in configs:
+        name, is_chosen_host = project.names.get(_service_of(row), ""), bool(pins & {"", host["name"].lower()})
+        if name in configs and is_chosen_host:
             found.append(Adoptable(host, row, configs[name]))
             losses += _data_left_behind(found[-1])
         else:
             staying.append(row)
-            losses += () if name else _data_of_orphan(host, row)
+            losses += _data_without_successor(host, row, name, configs)
     if not found:
         what = f"no host has containers of these services of the Docker Compose project {project.name}"
         if down:
@@ -102,18 +102,21 @@ def prepare_adoption(
     _check_no_other_writer(session, found)
     _check_no_undeclared_job(deployment, found)
     _confirm_split(deployment, staying, yes=yes)
-    examined = {_service_of(row) for row in (*staying, *(each.row for each in found))}
-    deployment.stack.compose_exemptions = {"adopted": ",".join(sorted(examined))}
     return found
 
 
-def _data_of_orphan(host: Json, row: Json) -> Iterator[_Loss]:
-    """Yield the data of a container whose service is not in the files, perhaps after a renaming."""
-    if paths := ", ".join(data_mounts(row)):
-        advice = (
-            f"the files have no service {_service_of(row)}: if you have renamed it, undo that; or remove that"
-            " container, which keeps its named volumes and folders usable, but not its anonymous volumes"
-        )
+def _data_without_successor(host: Json, row: Json, name: str, planned: Collection[str]) -> Iterator[_Loss]:
+    """Yield the data of a container that is not adopted, unless its service is only left for a later adoption.
+
+    `name` is its service's name in the stack, and empty if the files lack that service.
+    """
+    if (paths := ", ".join(data_mounts(row))) and (not name or name in planned):
+        advice = "--adopt takes over one host only, so choose that one with --on, or move the data first"
+        if not name:
+            advice = (
+                f"the files have no service {_service_of(row)}: if you have renamed it, undo that; or remove that"
+                " container, which keeps its named volumes and folders usable, but not its anonymous volumes"
+            )
         yield _Loss(f"{paths} of {name_of(row)} on {host['name']}", advice)
 
 

@@ -55,8 +55,8 @@ class RemoteStack:
             report.debug(f"Found stack: {self.row['name']}({self.row['id']})")
         self.services: dict[str, Json] = {}
         """The cached rows of the stack's services, by lower-case name."""
-        self.compose_exemptions: dict[str, str] = {}
-        """Query parameters that let services be created although Docker Compose has the same project with data."""
+        self.creation_query: dict[str, str] = {}
+        """Query parameters for new services, which adjust the checks of node.api.compose_projects."""
         self._steps: list[Json] | None = None
         self.refresh()
 
@@ -235,7 +235,7 @@ class RemoteStack:
             body |= {"upgradePace": upgrade_strategy_body(service)} if service.strategy.default_pace else {}
         if config.launch != NO_LAUNCH:
             body |= launch_bodies(config)
-        params = self.compose_exemptions or None
+        params = self.creation_query or None
         self._cache_row(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body, params=params))
 
     def _routing(self, service: ComposeService) -> Json:

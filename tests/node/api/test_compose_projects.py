@@ -135,17 +135,10 @@ async def test_empty_stack_asks_no_host() -> None:
     assert (await site.client.post(f"{PROJECT}/environments", {"name": "my-shop"})).status == 201
 
 
-@pytest.mark.parametrize(("adopted", "status"), [("web,my_db", 201), ("web", 409)])
-async def test_adoption_exempts_only_the_containers_that_it_takes_over(adopted: str, status: int) -> None:
-    site = site_with(ANONYMOUS, "my-shop")
-    answer = await site.client.post(f"{PROJECT}/services?adopted={adopted}", SERVICE | {"name": "web"})
-    assert (answer.status, "up -d --adopt" in str(answer.body)) == (status, False)
-
-
 @pytest.mark.parametrize(("is_running", "status"), [(False, 201), (True, 409)])
 async def test_container_that_an_adoption_has_kept_hinders_no_other_service(is_running: bool, status: int) -> None:
     site = site_with(replace(ANONYMOUS, is_running=is_running), "my-shop")
-    assert (await site.client.post(f"{PROJECT}/services?adopted=my_db", SERVICE)).status == 201
+    assert (await site.client.post(f"{PROJECT}/services?ignoreCompose=true", SERVICE)).status == 201
     assert (await site.client.post(f"{PROJECT}/services", SERVICE | {"name": "web"})).status == status
 
 
@@ -157,10 +150,9 @@ async def test_refusal_names_all_data_that_insisting_would_abandon() -> None:
     assert all(each in refusal for each in ("cache0", "and 2 more", "/var/lib/db"))
 
 
-@pytest.mark.parametrize("query", ["ignoreCompose=true", "adopted=my_db"])
-async def test_consent_for_the_data_that_was_found_does_not_cover_a_silent_host(query: str) -> None:
+async def test_consent_for_the_data_that_was_found_does_not_cover_a_silent_host() -> None:
     site = site_with(ANONYMOUS)
     del site.engines[node_id(2)]
     body = STACK | {"dockerCompose": FILE.replace("postgres", "postgres, volumes: [/db]")}
-    refused = await site.client.post(f"{PROJECT}/environments?{query}", body)
+    refused = await site.client.post(f"{PROJECT}/environments?ignoreCompose=true", body)
     assert (refused.status, "no answer from h2" in str(refused.body)) == (409, True)
