@@ -38,6 +38,8 @@ from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
 """The query parameter that exempts all containers that were found, with the value `true`, but no silent host."""
+REQUIRE_ALL_HOSTS = "requireAllHosts"
+"""The query parameter with which every silent host refuses: for a client that has pinned the services on its own."""
 MAX_NAMED = 8
 """Most containers, and most volumes and folders of each, that an error names."""
 MAX_PULLED = 16
@@ -119,6 +121,8 @@ async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host],
     """
     if not (silent := silent_hosts(hosts, answered)):
         return
+    if call.query.get(REQUIRE_ALL_HOSTS) == "true":
+        check_none_silent(silent, f"data of the stack {new.stack}")
     at_risk = [
         (service, launch, allowed)
         async for service in with_checkpoints(each for each in new.services if runs_containers(each))

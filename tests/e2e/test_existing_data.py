@@ -382,6 +382,8 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         assert (unknown.returncode, "not checked for volumes" in unknown.stdout) == (1, True), unknown.stdout
         with only_in_a_registry(cluster, "nginx:1.8-alpine") as image:
             shell(cluster, "h1", deploy("unknown", image))
+        one_host = deploy("near", "nginx:1.8-alpine, pid: host}, web: {image: gallery")
+        assert "data of the stack near" in shell(cluster, "h1", one_host, check=False).stderr
         adopt = f"cd /run/other; {docker_compose} -p half create; node compose -p half up -d --adopt --here"
         assert "on h2, which is down" in shell(cluster, "h1", f"{adopt} 2>&1 && exit 1; true").stdout
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))

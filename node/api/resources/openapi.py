@@ -8,7 +8,7 @@ client keeps working when a release adds a field.
 from collections.abc import Iterator
 from typing import Literal
 
-from node.api.compose_projects import IGNORE_COMPOSE
+from node.api.compose_projects import IGNORE_COMPOSE, REQUIRE_ALL_HOSTS
 from node.api.definitions import BY_ID, DEFINITIONS, listed_types
 from node.api.definitions.definition import Action, Definition, Field
 from node.api.definitions.stack_plans import DRY_RUN, IF_PLAN, STACK_PLAN
@@ -106,7 +106,10 @@ _PLAN = (
     _parameter(DRY_RUN, "query", _TRUE, "Change nothing, and return the plan with status 200."),
     _parameter(IF_PLAN, "query", _STRING, "Refuse with 412 unless the plan still has this `digest`."),
 )
-_COMPOSE = (_parameter(IGNORE_COMPOSE, "query", _TRUE, "Go on even if Docker Compose has data of that name."),)
+_COMPOSE = (
+    _parameter(IGNORE_COMPOSE, "query", _TRUE, "Go on even if Docker Compose has data of that name."),
+    _parameter(REQUIRE_ALL_HOSTS, "query", _TRUE, "Refuse new services from compose files if a host does not answer."),
+)
 _HOST_REMOVAL = (
     _parameter("loseData", "query", _TRUE, "Remove the host even if data or an orchestrator's majority is lost."),
     _parameter("machine", "query", {"type": "string", "enum": ["destroy", "keep"]}, "Required for a cloud machine."),

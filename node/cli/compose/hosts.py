@@ -78,6 +78,7 @@ def adapt_to_cluster(
         report.info(f"Stack {project.name} is kept on host {host}")
     elif host := _default_host(project, stack, where):
         why = why_one_host(project)
+        stack.creation_query["requireAllHosts"] = "true"  # The user has not agreed to do without the others' data.
         project = pin_project(project, host, {ON_LABEL: host})
         report.info(f"Stack {project.name} is kept on host {host}, since {why}: --on HOST and --anywhere change that")
     elif (signs := list(find_host_dependencies(project))) and len(_hosts(session)) > 1:

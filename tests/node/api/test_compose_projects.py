@@ -118,6 +118,8 @@ async def test_image_that_no_host_has_is_pulled_and_never_taken_for_one_without_
     site.engines[node_id(1)].images = set()
 
     async def pull() -> None:
+        while not site.replica.state.pull_tasks:
+            await site.replica.wait_changed(site.replica.state)
         await trio.sleep(seconds)
         [task] = site.replica.state.pull_tasks.values()
         site.engines[node_id(1)].images = set() if error else {task.image}
@@ -156,3 +158,11 @@ async def test_consent_for_the_data_that_was_found_does_not_cover_a_silent_host(
     body = STACK | {"dockerCompose": FILE.replace("postgres", "postgres, volumes: [/db]")}
     refused = await site.client.post(f"{PROJECT}/environments?ignoreCompose=true", body)
     assert (refused.status, "no answer from h2" in str(refused.body)) == (409, True)
+
+
+async def test_host_that_the_client_has_chosen_on_its_own_does_not_excuse_a_silent_one() -> None:
+    site = Site()
+    del site.engines[node_id(3)]
+    body = STACK | {"dockerCompose": FILE + "\nx-corral: {on: h1}"}
+    assert (await site.client.post(f"{PROJECT}/environments?requireAllHosts=true", body)).status == 409
+    assert (await site.client.post(f"{PROJECT}/environments", body)).status == 201
