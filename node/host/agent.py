@@ -457,9 +457,9 @@ class Agent:
         if other := await self._engine.find_foreign_writer(action.exclusive_volumes):
             raise EngineError(
                 "failed",
-                f"the container {other.container} outside Corral writes to {other.data}, and this one starts when that"
-                " stops: `node compose up -d --adopt` takes a Docker Compose project over; if this one only reads,"
-                f" mount it with `:ro`; if it is no second database server, give it the label {VOLUMES_LABEL}={SHARED}",
+                f"the container {other.container} outside Corral writes to data in {other.data}, and this one starts"
+                " when that stops: if this one only reads, mount it with `:ro`; if it is no second database server,"
+                f" give it the label {VOLUMES_LABEL}={SHARED}; `node compose up -d --adopt` takes a project over",
             )
 
     def _with_key(self, action: AnyAction) -> AnyAction:

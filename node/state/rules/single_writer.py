@@ -68,7 +68,9 @@ def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
     if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
         return ()
-    return written_sources(launch)
+    # Agents such as Portainer's manage the host's containers, and must run beside its databases.
+    manages_docker = any(each.partition(":")[0].endswith("/docker.sock") for each in launch.data_volumes)
+    return tuple(name for name in written_sources(launch) if not (manages_docker and name in DATA_ROOTS))
 
 
 def with_slot_of(state: State, host: Host, row: Container) -> Host:

@@ -8,7 +8,7 @@ import pytest
 from node import commands as c
 from node.model import LaunchConfig, Refused, Sidekick, State, VolumeOptions
 from node.state import apply
-from node.state.rules.single_writer import VOLUMES_LABEL, shared_volume_warning
+from node.state.rules.single_writer import VOLUMES_LABEL, exclusive_volumes, shared_volume_warning
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import live
 from tests.node.plan.leader.services.test_recovery import settled
@@ -137,3 +137,8 @@ def test_system_folder_that_contains_data_gets_one_writer_per_host(folder: str) 
     state = database(launch=launch(data_volumes=mounts))
     assert f"would write to {folder}," in refusal(state, c.UpdateService(id=1, scale=2))
     assert scaled(database(launch=launch(data_volumes=mounts, labels=PER_HOST)), 2).services[1].scale == 2
+
+
+@pytest.mark.parametrize(("socket", "expected"), [("other", ("/", "db")), ("docker", ("db",))])
+def test_agent_that_manages_docker_waits_only_for_its_own_data(socket: str, expected: tuple[str, ...]) -> None:
+    assert exclusive_volumes(launch(data_volumes=("/:/host", "db:/data", f"/run/{socket}.sock:/s"))) == expected
