@@ -16,6 +16,7 @@ from node.model.images import split_image
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, has_ended
 from node.state.resources.volumes import (
+    DATA_ROOTS,
     is_folder,
     is_on_network,
     is_within,
@@ -24,11 +25,20 @@ from node.state.resources.volumes import (
     shared_folders,
     sources_of,
 )
-from node.state.rules.databases import MAX_COMMAND_CHARS, database_kind, find_data_directory, programs_in, server_in
+from node.state.rules.databases import (
+    MAX_COMMAND_CHARS,
+    command_line,
+    database_kind,
+    find_data_directory,
+    programs_in,
+    server_in,
+)
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume, written_sources
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
+_ROOT_PREFIXES = tuple(f"{root}{slash}:" for root in sorted(DATA_ROOTS) for slash in ("", "/"))
+"""How the mounts begin that contain the named volumes of a host."""
 _SAME_PROGRAM = "runs the same program on"
 _NO_SERVER = re.compile(
     r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
@@ -88,6 +98,8 @@ class Twins:
         """Yield the containers of other services that may mount something to which `row` writes."""
         written = written_sources(row.launch)
         prefixes = tuple("/" if is_folder(name) else name for name in written)  # Folders can contain each other.
+        if written:
+            prefixes = (*prefixes, *_ROOT_PREFIXES) if DATA_ROOTS.isdisjoint(written) else ("",)
         others = self._state.containers.values() if prefixes and not _accepts_writers(row.launch) else ()
         return (each for each in others if _may_share(row, each, prefixes) and not _accepts_writers(each.launch))
 
@@ -110,13 +122,29 @@ class Twins:
         may_be_server = is_same_image and (self._has_same_command(row, other) or _runs_unknown_program(peer.launch))
         if kind != self._database_of(peer) and not may_be_server:
             return None
-        theirs = self._data_directory(other, kind)
-        return next((name for location, name in self._data_directory(row, kind).items() if location in theirs), None)
+        mine, theirs = self._data_directory(row, kind), self._data_directory(other, kind)
+        if mine and theirs:
+            return next((name for location, name in mine.items() if location in theirs), None)
+        owner, visitor = (row, other) if mine else (other, row)
+        return next((name for name in (mine | theirs).values() if self._may_serve_from(visitor, owner, name)), None)
+
+    def _may_serve_from(self, row: Container, owner: Container, name: str) -> bool:
+        """Whether a container runs a script that can write to the volume or folder `name` of `owner`.
+
+        A script can choose any data directory within its mounts.
+        """
+        if not _runs_unknown_program(row.launch) or self._location(row, name) != self._location(owner, name):
+            return False
+        command = command_line(row.launch)
+        if command.startswith("-") or (server_in(command) and len([*programs_in(command)]) == 1):
+            return False  # The server itself, whose options have been read.
+        written = written_sources(row.launch)
+        return is_within(name, written) or not (is_folder(name) or DATA_ROOTS.isdisjoint(written))
 
     def _data_directory(self, row: Container, kind: str) -> dict[object, str]:
         """Return location → name of its volume or folder for a server's data directory; empty if it is not mounted."""
         launch = row.launch
-        command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+        command = command_line(launch)
         mounts = {target: name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
         if (found := find_data_directory(kind, command, launch.environment, mounts)) is None:
             return {}
@@ -186,7 +214,7 @@ def _describe_conflict(row: Container, other: Container, name: str) -> str:
 
 def _runs_unknown_program(launch: LaunchConfig) -> bool:
     """Whether a container has a command, such as a script, that may start the server of its image."""
-    command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+    command = command_line(launch)
     if not command or "--sentinel" in command:
         return False
     return len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, programs_in(command)))

@@ -47,6 +47,11 @@ def database_kind(name: str) -> str | None:
     return next((kind for kind, names in _DATABASES.items() if names.fullmatch(base)), None)
 
 
+def command_line(launch: LaunchConfig) -> str:
+    """Return the entrypoint and command that a container is given, as one line; empty if it uses its image's."""
+    return " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+
+
 def server_in(command: str) -> str | None:
     """Return the kind of database whose server a command line starts, or None."""
     return next((database_kind(each) for each in programs_in(command) if each in SERVER_PROGRAMS), None)
@@ -77,7 +82,7 @@ def untracked_data_directory(launch: LaunchConfig) -> str | None:
 
     Mounts such as `/var/lib` do not count as data, so nothing would keep that server on its host, or a second one off.
     """
-    command = " ".join((*(launch.entry_point or ()), *(launch.command or ())))
+    command = command_line(launch)
     kind = "postgres" if "PGDATA" in launch.environment else server_in(command) or database_kind(launch.image)
     if kind is None or may_lose_data(launch):
         return None

@@ -240,3 +240,23 @@ def test_script_in_an_own_database_image_is_a_twin_in_both_directions() -> None:
 def test_system_folder_that_contains_data_makes_twins(mount: str, expected: list[int]) -> None:
     state = pair({"data_volumes": (mount,)}, {"data_volumes": (mount,)})
     assert started(state, *created(state)) == expected
+
+
+@pytest.mark.parametrize(
+    ("data", "mount", "is_twin"),
+    [
+        ("/var/lib/pg", "/var/lib:/host", True),
+        ("/srv/pg", "/srv:/host", True),
+        ("db", "/:/host", True),
+        ("db", "db:/elsewhere", True),
+        ("db", "/:/host:ro", False),
+        ("db", "/srv:/host", False),
+        ("/srv/pg", "/srv/dumps:/dumps", False),
+    ],
+)
+def test_script_may_start_a_server_anywhere_in_its_mounts(data: str, mount: str, is_twin: bool) -> None:
+    script = POSTGRES | {"data_volumes": (mount,), "command": ("sh", "/start.sh")}
+    state = pair(POSTGRES | {"data_volumes": (f"{data}:/var/lib/postgresql/data",)}, script)
+    (server, other), rows = created(state), state.containers
+    assert started(state, make(rows[1]), other) == ([] if is_twin else [2])
+    assert started(state, server, make(rows[2])) == ([] if is_twin else [1])
