@@ -72,11 +72,11 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     """
     if call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
-    if (new := _creation_in(call, command)) is None:
+    if isinstance(command, c.Batch) or (new := _creation_in(call, command)) is None:
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
-    await _check_silent_hosts(call, new, hosts, replies.keys())
+    await _check_silent_hosts(call, command, new, hosts, replies.keys())
     if call.query.get(IGNORE_COMPOSE) == "true":
         return
     found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()))
@@ -114,7 +114,9 @@ def _names_of(services: Iterable[ServiceConfig]) -> set[str]:
     return {comparable_name(name) for each in services for name in (each.name, *(one.name for one in each.sidekicks))}
 
 
-async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host], answered: Set[int]) -> None:
+async def _check_silent_hosts(
+    call: Call, command: c.SingleCommand, new: _Creation, hosts: Sequence[Host], answered: Set[int]
+) -> None:
     """Raise ApiError if a service with an anonymous volume could run on a host whose id is not in `answered`.
 
     The other hosts tell which volumes an image declares, after a pull if necessary. An unknown image is refused.
@@ -132,7 +134,7 @@ async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host],
     ]
     images, others = {launch.image for _, launch, _ in at_risk}, [host for host in hosts if host.id in answered]
     declared = await call.node.volumes.find_image_volumes(others, images)
-    if outcomes := await _pull(call, new.environment_id, images - declared.keys()):
+    if outcomes := await _pull(call, command, new.environment_id, images - declared.keys()):
         declared |= await call.node.volumes.find_image_volumes(others, outcomes)
     async for service, launch, allowed in with_checkpoints(at_risk):
         if paths := _anonymous_paths(launch, declared.get(launch.image, ())):
@@ -143,12 +145,24 @@ async def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host],
             check_none_silent(allowed, f"data of {service.name}, whose image was not checked for volumes ({why})")
 
 
-async def _pull(call: Call, environment_id: int, images: Set[str]) -> dict[str, str]:
-    """Pull up to MAX_PULLED `images`, and wait at most PULL_TIMEOUT. Returns why each one may still be missing."""
+async def _pull(call: Call, cause: c.SingleCommand, environment_id: int, images: Set[str]) -> dict[str, str]:
+    """Pull up to MAX_PULLED `images`, and wait at most PULL_TIMEOUT. Returns why each one may still be missing.
+
+    A pull can move a tag, so it has the rights of the command that is its `cause`. Raises RefusedError without them.
+    """
     replica, task_ids = call.node.replica, list[int]()
+    unfinished = (row for row in replica.state.pull_tasks.values() if row.finished is None and row.mode == "all")
+    under_way = {row.image: row.id for row in unfinished if row.environment_id == environment_id}
     for image in sorted(images)[:MAX_PULLED]:
-        task = c.CreatePullTask(uuid=call.new_uuid(), environment_id=environment_id, image=image)
-        task_ids.append((await replica.submit(task)).id or 0)
+        task = c.CreatePullTask(
+            uuid=call.new_uuid(),
+            environment_id=environment_id,
+            image=image,
+            who=cause.who,
+            is_restricted=cause.is_restricted,
+            confinement=cause.confinement,
+        )
+        task_ids.append(under_way.get(image) or (await replica.submit(task)).id or 0)
 
     def tasks() -> list[PullTask]:
         return [row for each in task_ids if (row := replica.state.pull_tasks.get(each))]

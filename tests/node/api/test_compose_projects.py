@@ -10,6 +10,7 @@ from trio.testing import MockClock
 from node import commands as c
 from node.api.compose_projects import MAX_NAMED
 from node.compose.project import HASH
+from node.engine.memory import MemoryEngine
 from node.ports import ComposeContainer
 from tests.fakes.states import done, grown, node_id, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
@@ -166,3 +167,21 @@ async def test_host_that_the_client_has_chosen_on_its_own_does_not_excuse_a_sile
     body = STACK | {"dockerCompose": FILE + "\nx-corral: {on: h1}"}
     assert (await site.client.post(f"{PROJECT}/environments?requireAllHosts=true", body)).status == 409
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == 201
+
+
+async def test_pull_has_only_the_rights_of_the_caller(autojump_clock: MockClock) -> None:
+    site = Site()
+    await site.create(imageUuid="docker:agent:1", dataVolumes=[], privileged=True)
+    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": "restricted"})).body
+    site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
+    site.engines = {node_id(1): MemoryEngine(site.replica.now_ms, images=())}
+    body = STACK | {"dockerCompose": FILE.replace("postgres", f"'agent:1@sha256:{'a' * 64}'")}
+    refused = await site.client.post(f"{PROJECT}/environments", body)
+    assert (refused.status, len(site.replica.state.pull_tasks)) == (403, 0)
+
+
+async def test_second_attempt_waits_for_the_pull_of_the_first(autojump_clock: MockClock) -> None:
+    site = Site()
+    site.engines = {node_id(1): MemoryEngine(site.replica.now_ms, images=())}
+    assert [(await site.client.post(f"{PROJECT}/environments", STACK)).status for _ in range(2)] == [409, 409]
+    assert len(site.replica.state.pull_tasks) == 1
