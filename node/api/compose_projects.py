@@ -31,6 +31,7 @@ from node.state.resources.volumes import (
     sources_of,
 )
 from node.state.rules.affinity import allows_host
+from node.state.rules.databases import database_kind
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
@@ -140,6 +141,8 @@ async def _check_silent_hosts(
         if paths := _anonymous_paths(launch, declared.get(launch.image, ())):
             data = f"the data in {min(paths)[:MAX_NAME]} of {service.name}, if Docker Compose has run it there"
             check_none_silent(allowed, data)
+        if database_kind(launch.image) and not local_data(launch):  # Its mount may have been dropped from the files.
+            check_none_silent(allowed, f"the data of {service.name}, if Docker Compose has run it there")
         if launch.image not in declared:
             why = outcomes.get(launch.image, "too many images at once")
             check_none_silent(allowed, f"data of {service.name}, whose image was not checked for volumes ({why})")

@@ -18,7 +18,7 @@ from tests.node.api.test_existing_volumes import PROJECT, Site
 ANONYMOUS = ComposeContainer(
     name="my_shop-my_db-1", project="my_shop", service="my_db", is_running=False, data={"a" * 64: "/var/lib/db"}
 )
-FILE = "services: {my_db: {image: postgres}}"
+FILE = "services: {my_db: {image: store}}"
 STACK = {"name": "my-shop", "dockerCompose": FILE}
 SERVICE = {"name": "my-db", "environmentId": "1e1", "launchConfig": {"imageUuid": "docker:db", "labels": {HASH: "1"}}}
 
@@ -64,7 +64,7 @@ async def test_stopped_container_refuses_nothing_if_its_service_gets_the_adopted
 ) -> None:
     site = Site(state=done(grown(3), c.RecordVolumeHomes(name="db", host_ids=(home,))))
     site.engines[node_id(3)].compose_containers.append(replace(ANONYMOUS, is_running=is_running, data={"db": "/db"}))
-    file = "services: {my_db: {image: postgres, volumes: ['db:/db']}}\nvolumes: {db: {name: NAME}}"
+    file = "services: {my_db: {image: store, volumes: ['db:/db']}}\nvolumes: {db: {name: NAME}}"
     body = STACK | {"dockerCompose": file.replace("NAME", volume)}
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == status
 
@@ -102,7 +102,7 @@ async def test_silent_host_refuses_exactly_the_services_with_an_anonymous_volume
     site = Site()
     site.engines[node_id(2)].image_volumes["wiki"] = ["/uploads/"]
     del site.engines[node_id(3)]
-    body = {"name": "new", "dockerCompose": FILE.replace("postgres", service)}
+    body = {"name": "new", "dockerCompose": FILE.replace("store", service)}
     answer = await site.client.post(f"{PROJECT}/environments", body)
     assert (answer.status, "h3, which may have the data in /uploads" in str(answer.body)) == (status, status == 409)
 
@@ -156,7 +156,7 @@ async def test_refusal_names_all_data_that_insisting_would_abandon() -> None:
 async def test_consent_for_the_data_that_was_found_does_not_cover_a_silent_host() -> None:
     site = site_with(ANONYMOUS)
     del site.engines[node_id(2)]
-    body = STACK | {"dockerCompose": FILE.replace("postgres", "postgres, volumes: [/db]")}
+    body = STACK | {"dockerCompose": FILE.replace("store", "store, volumes: [/db]")}
     refused = await site.client.post(f"{PROJECT}/environments?ignoreCompose=true", body)
     assert (refused.status, "no answer from h2" in str(refused.body)) == (409, True)
 
@@ -175,7 +175,7 @@ async def test_pull_has_only_the_rights_of_the_caller(autojump_clock: MockClock)
     key = (await site.client.post(f"{PROJECT}/apikeys", {"role": "restricted"})).body
     site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
     site.engines = {node_id(1): MemoryEngine(site.replica.now_ms, images=())}
-    body = STACK | {"dockerCompose": FILE.replace("postgres", f"'agent:1@sha256:{'a' * 64}'")}
+    body = STACK | {"dockerCompose": FILE.replace("store", f"'agent:1@sha256:{'a' * 64}'")}
     refused = await site.client.post(f"{PROJECT}/environments", body)
     assert (refused.status, len(site.replica.state.pull_tasks)) == (403, 0)
 
@@ -185,3 +185,10 @@ async def test_second_attempt_waits_for_the_pull_of_the_first(autojump_clock: Mo
     site.engines = {node_id(1): MemoryEngine(site.replica.now_ms, images=())}
     assert [(await site.client.post(f"{PROJECT}/environments", STACK)).status for _ in range(2)] == [409, 409]
     assert len(site.replica.state.pull_tasks) == 1
+
+
+async def test_silent_host_refuses_a_database_whose_image_declares_no_volume() -> None:
+    site = Site()
+    del site.engines[node_id(3)]
+    body = STACK | {"dockerCompose": FILE.replace("store", "postgres")}
+    assert (await site.client.post(f"{PROJECT}/environments", body)).status == 409
