@@ -399,7 +399,7 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         adopt = f"cd /run/other; {docker_compose} -p half create; node compose -p half up -d --adopt --here"
         assert "on h2, which is down" in shell(cluster, "h1", f"{adopt} 2>&1 && exit 1; true").stdout
         advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
-        shell(cluster, "h1", f"{advice}; {photos}; node host label h2 corral.data-search-")
+        shell(cluster, "h1", f"{advice}; {photos}; {adopt} --plan; node host label h2 corral.data-search-")
     finally:
         cluster.node("h1", "host", "activate", "h2", "--no-wait")
         cluster.start("h2")

@@ -24,6 +24,7 @@ from node.compose.pinning import host_of
 from node.compose.plan import PlanEntry
 from node.engine.listed_containers import compose_label, data_mounts, is_from_compose, name_of
 from node.model import ServiceConfig
+from node.model.hosts import DATA_SEARCH_LABEL
 from node.plan.host.spec import CLUSTER_LABEL
 from node.state.resources.volumes import comparable_name, is_system_path, is_within, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
@@ -80,7 +81,7 @@ def find_adoptable(
     down = [host["name"] for host in hosts if host.get("agentState") in UNREACHABLE_STATES]
     configs = {each.name: each.wanted.config for each in plan if each.wanted}
     found, staying = list[Adoptable](), list[Json]()
-    losses = [_Loss(f"any containers on {name}, which is down", "try again when that host is back") for name in down]
+    losses = [each for host in hosts if host["name"] in down for each in _data_on_down_host(host)]
     for host, row in _find_containers(deployment, [host for host in hosts if host["name"] not in down]):
         name, is_chosen_host = project.names.get(_service_of(row), ""), bool(pins & {"", host["name"].lower()})
         if name in configs and is_chosen_host:
@@ -103,6 +104,14 @@ def find_adoptable(
     _check_no_undeclared_job(deployment, found)
     _confirm_split(deployment, staying, yes=yes)
     return found
+
+
+def _data_on_down_host(host: Json) -> Iterator[_Loss]:
+    """Yield what a host that cannot be searched may have, unless an operator has agreed to go on without that."""
+    if (host.get("labels") or {}).get(DATA_SEARCH_LABEL) != "optional":
+        label = f"node host label {host['name']} {DATA_SEARCH_LABEL}=optional"
+        advice = f"try again when it is back; if it has none of this project, run `{label}`, and undo that later"
+        yield _Loss(f"any containers on {host['name']}, which is down", advice)
 
 
 def _data_without_successor(host: Json, row: Json, name: str, planned: Collection[str]) -> Iterator[_Loss]:
