@@ -227,7 +227,7 @@ def test_script_starts_no_second_server_through_an_enclosing_mount(cluster: Clus
     try:
         shell(cluster, "h2", f"{create} two/a {IMAGE} -v /var/lib/first:/var/lib/postgresql/data")
         second = shell(cluster, "h2", f"{create} two/b {IMAGE} -v /var/lib:/host -- sh /host/start.sh", check=False)
-        assert (second.returncode, "a second server corrupts" in second.stderr) == (3, True), second.stderr
+        assert (second.returncode, "a second server corrupts" in second.stderr) == (1, True), second.stderr
     finally:
         cluster.node("h1", "stack", "rm", "two", "--yes", check=False)
 

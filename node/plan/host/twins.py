@@ -43,7 +43,7 @@ _SAME_PROGRAM = "runs the same program on"
 _NO_SERVER = re.compile(
     r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
     r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
-    r"|set|:|true|done|fi|sleep|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip"
+    r"|set|:|true|done|fi|sleep|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip|bzip2|xz|zstd"
 )
 """The clients and utilities in a database's image that are known not to start its server."""
 
@@ -123,10 +123,10 @@ class Twins:
         if kind != self._database_of(peer) and not may_be_server:
             return None
         mine, theirs = self._data_directory(row, kind), self._data_directory(other, kind)
-        if mine and theirs:
-            return next((name for location, name in mine.items() if location in theirs), None)
-        owner, visitor = (row, other) if mine else (other, row)
-        return next((name for name in (mine | theirs).values() if self._may_serve_from(visitor, owner, name)), None)
+        same = [name for location, name in mine.items() if location in theirs]
+        same += (name for name in theirs.values() if self._may_serve_from(row, other, name))
+        same += (name for name in mine.values() if self._may_serve_from(other, row, name))
+        return next(iter(same), None)
 
     def _may_serve_from(self, row: Container, owner: Container, name: str) -> bool:
         """Whether a container runs a script that can write to the volume or folder `name` of `owner`.
@@ -136,7 +136,7 @@ class Twins:
         if not _runs_unknown_program(row.launch) or self._location(row, name) != self._location(owner, name):
             return False
         command = command_line(row.launch)
-        if command.startswith("-") or (server_in(command) and len([*programs_in(command)]) == 1):
+        if command.startswith("-") or server_in(command):
             return False  # The server itself, whose options have been read.
         written = written_sources(row.launch)
         return is_within(name, written) or not (is_folder(name) or DATA_ROOTS.isdisjoint(written))
@@ -176,8 +176,9 @@ class Twins:
         launch, service = row.launch, self._state.services.get(row.service_id or 0)
         if service and contested_volume(service, self._shared, stack=self._state.stacks[service.stack_id].name):
             return {}
-        written = (name for name in written_sources(launch) if name not in launch.shared_volumes)
-        return {self._location(row, name): name for name in written}
+        written = [name for name in written_sources(launch) if name not in launch.shared_volumes]
+        own = [name for name in written if name not in DATA_ROOTS]
+        return {self._location(row, name): name for name in own or written}
 
     def _location(self, row: Container, name: str) -> object:
         if is_on_network(row.launch, name):

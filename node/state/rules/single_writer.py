@@ -57,20 +57,20 @@ def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
 def written_sources(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders through which a container can write to data.
 
-    The DATA_ROOTS count here, although they tie no container to a host. Other system paths are left out.
+    The DATA_ROOTS count here, although they tie no container to a host; other system paths do not. An agent with
+    Docker's socket, such as Portainer's, mounts them to manage the host, so they do not count for it.
     """
-    mounts = mounts_with_targets(launch.data_volumes, with_system=True)
+    mounts = list(mounts_with_targets(launch.data_volumes, with_system=True))
+    roots = () if any(name.endswith("/docker.sock") for name, _, _ in mounts) else DATA_ROOTS
     names = dict.fromkeys(name for name, _, writes in mounts if writes)
-    return tuple(name for name in names if name in DATA_ROOTS or not (is_folder(name) and is_system_path(name)))
+    return tuple(name for name in names if name in roots or not (is_folder(name) and is_system_path(name)))
 
 
 def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
     if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
         return ()
-    # Agents such as Portainer's manage the host's containers, and must run beside its databases.
-    manages_docker = any(each.partition(":")[0].endswith("/docker.sock") for each in launch.data_volumes)
-    return tuple(name for name in written_sources(launch) if not (manages_docker and name in DATA_ROOTS))
+    return written_sources(launch)
 
 
 def with_slot_of(state: State, host: Host, row: Container) -> Host:

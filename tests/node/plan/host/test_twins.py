@@ -249,14 +249,20 @@ def test_system_folder_that_contains_data_makes_twins(mount: str, expected: list
         ("/srv/pg", "/srv:/host", True),
         ("db", "/:/host", True),
         ("db", "db:/elsewhere", True),
+        ("db", "db:/elsewhere other:/data", True),
         ("db", "/:/host:ro", False),
         ("db", "/srv:/host", False),
         ("/srv/pg", "/srv/dumps:/dumps", False),
     ],
 )
 def test_script_may_start_a_server_anywhere_in_its_mounts(data: str, mount: str, is_twin: bool) -> None:
-    script = POSTGRES | {"data_volumes": (mount,), "command": ("sh", "/start.sh")}
+    script = POSTGRES | {"data_volumes": tuple(mount.split()), "command": ("sh", "/start.sh")}
     state = pair(POSTGRES | {"data_volumes": (f"{data}:/var/lib/postgresql/data",)}, script)
     (server, other), rows = created(state), state.containers
     assert started(state, make(rows[1]), other) == ([] if is_twin else [2])
     assert started(state, server, make(rows[2])) == ([] if is_twin else [1])
+
+
+def test_system_folder_does_not_pass_for_data_of_its_own() -> None:
+    state = pair({"data_volumes": ("db:/data", "/:/host")}, {"data_volumes": ("db:/data", "logs:/logs")})
+    assert started(state, *created(state)) == [1]
