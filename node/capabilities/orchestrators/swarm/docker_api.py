@@ -30,6 +30,7 @@ from node.ports import Connection, EngineError
 READ_TIMEOUT = 30.0
 """Seconds allowed for a GET. Docker takes 20 s for `info` while a leader is losing its majority."""
 WRITE_TIMEOUT = 60.0
+TASK_STOP_TIMEOUT = 90.0
 MAX_RESPONSE_BYTES = 256 * 2**20
 BRIDGE = "/networks/docker_gwbridge"
 """API path of the bridge network that Docker creates for a swarm, and does not delete on leaving it."""
@@ -83,7 +84,21 @@ class DockerSwarm:
         await self._call("POST", "/swarm/join", {**_addresses(address), **how})
 
     async def leave(self) -> None:
-        await self._call("POST", "/swarm/leave?force=true")
+        """Leave the swarm, which stops this host's tasks. Docker gives up after 15 s, so this waits for slower ones."""
+        try:
+            await self._call("POST", "/swarm/leave?force=true")
+        except EngineError as error:
+            if "context deadline exceeded" not in str(error):
+                raise
+            await self._wait_for_tasks_to_stop()  # A second request succeeds even while they run.
+            await self._call("POST", "/swarm/leave?force=true")
+
+    async def _wait_for_tasks_to_stop(self) -> None:
+        with trio.move_on_after(TASK_STOP_TIMEOUT):
+            while await self.has_tasks():
+                await trio.sleep(1)
+            return
+        raise EngineError("failed", f"tasks of the swarm do not stop: see `docker ps --filter label={TASK_LABEL}`")
 
     async def worker_token(self) -> str:
         return str((await self._call("GET", "/swarm"))["JoinTokens"]["Worker"])
