@@ -205,6 +205,8 @@ def _store_in_folder(schedule: StateSchedule, cluster_id: str, name: str, data: 
     folder: Path = on_host(schedule.to)
     try:
         write_private(folder / name, data)
+    except FileNotFoundError:
+        raise BackupError(f"the folder {schedule.to} does not exist: create or mount it on all hosts") from None
     finally:
         (folder / f".{name}.new").unlink(missing_ok=True)
     for old in surplus_files((each.name for each in folder.iterdir()), cluster_id, schedule.keep, name):

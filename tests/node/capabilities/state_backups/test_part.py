@@ -162,7 +162,7 @@ async def test_missing_folder_is_a_problem_and_is_not_made(autojump_clock: MockC
     async with hosts.running(1, 2, 3):
         await trio.sleep(HOUR / 4)
     assert "by h2 has a problem" in hosts.alarms
-    assert "No such file" in hosts.alarms
+    assert "does not exist: create or mount it" in hosts.alarms
 
 
 async def test_paused_cluster_makes_no_backup_that_could_replace_a_better_one(
