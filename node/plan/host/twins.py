@@ -30,6 +30,7 @@ from node.state.rules.databases import (
     command_line,
     database_kind,
     find_data_directory,
+    mounts_data_directory,
     programs_in,
     server_in,
 )
@@ -43,7 +44,8 @@ _SAME_PROGRAM = "runs the same program on"
 _NO_SERVER = re.compile(
     r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
     r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
-    r"|set|:|true|done|fi|sleep|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip|bzip2|xz|zstd"
+    r"|set|export|cd|test|exit|:|true|done|fi"
+    r"|sleep|cat|ls|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip|bzip2|xz|zstd"
 )
 """The clients and utilities in a database's image that are known not to start its server."""
 
@@ -124,20 +126,19 @@ class Twins:
             return None
         mine, theirs = self._data_directory(row, kind), self._data_directory(other, kind)
         same = [name for location, name in mine.items() if location in theirs]
-        same += (name for name in theirs.values() if self._may_serve_from(row, other, name))
-        same += (name for name in mine.values() if self._may_serve_from(other, row, name))
+        same += (name for name in theirs.values() if self._may_serve_from(row, kind, other, name))
+        same += (name for name in mine.values() if self._may_serve_from(other, kind, row, name))
         return next(iter(same), None)
 
-    def _may_serve_from(self, row: Container, owner: Container, name: str) -> bool:
+    def _may_serve_from(self, row: Container, kind: str, owner: Container, name: str) -> bool:
         """Whether a container runs a script that can write to the volume or folder `name` of `owner`.
 
-        A script can choose any data directory within its mounts.
+        Unless its configured data directory is mounted, a script may choose any other within its mounts.
         """
         if not _runs_unknown_program(row.launch) or self._location(row, name) != self._location(owner, name):
             return False
-        command = command_line(row.launch)
-        if command.startswith("-") or server_in(command):
-            return False  # The server itself, whose options have been read.
+        if mounts_data_directory(kind, row.launch):
+            return False
         written = written_sources(row.launch)
         return is_within(name, written) or not (is_folder(name) or DATA_ROOTS.isdisjoint(written))
 

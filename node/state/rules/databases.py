@@ -31,7 +31,7 @@ _DEFAULT_FOLDERS = {
 }
 _OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/[A-Za-z0-9_]+|/data|/bitnami/[A-Za-z0-9_]+(/data)?)/?")
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
-_FOLDER_OPTION = re.compile(r" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])(/\S*)")
+_FOLDER_OPTION = re.compile(r""" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])["']?(/[^\s;&|"']*)""")
 _SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
 _PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec|while|until|do|if|then|else) ")
 _NESTED = re.compile(r"(?:\$\(|`| -exec(?:dir)? )\s*([^\s)`]*)")
@@ -75,6 +75,12 @@ def _configured_directory(kind: str, command: str, variables: Mapping[str, str])
     """Return a server's data directory in its container, unless its image or a config file changes that."""
     option = _FOLDER_OPTION.search(f" {command}"[:MAX_COMMAND_CHARS])
     return option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
+
+
+def mounts_data_directory(kind: str, launch: LaunchConfig) -> bool:
+    """Whether a container has a volume or folder where its options, variables or defaults put a server's data."""
+    targets = [target for _, target, writes in mounts_with_targets(launch.data_volumes) if writes]
+    return is_within(_configured_directory(kind, command_line(launch), launch.environment), targets)
 
 
 def untracked_data_directory(launch: LaunchConfig) -> str | None:

@@ -266,3 +266,23 @@ def test_script_may_start_a_server_anywhere_in_its_mounts(data: str, mount: str,
 def test_system_folder_does_not_pass_for_data_of_its_own() -> None:
     state = pair({"data_volumes": ("db:/data", "/:/host")}, {"data_volumes": ("db:/data", "logs:/logs")})
     assert started(state, *created(state)) == [1]
+
+
+@pytest.mark.parametrize(
+    ("mounts", "script", "is_twin"),
+    [
+        ("/srv/pg:/pg", "export PGDATA=/pg; exec docker-entrypoint.sh postgres", True),
+        ("/srv:/host", "export PGDATA=/host/pg; exec docker-entrypoint.sh postgres", True),
+        ("/srv/pg:/pg own:/var/lib/postgresql/data", 'postgres -D "/pg"', True),
+        ("/srv/pg:/pg", "cd /pg && postgres -D .", True),
+        ("/srv:/host", "cd /host && PGDATA=/host/replica ./start.sh", False),
+        ("/srv/pg:/primary own:/var/lib/postgresql/data", "/replica.sh", False),
+        ("/srv:/app", "cd /app && psql -h db -f schema.sql", False),
+    ],
+)
+def test_script_is_judged_by_its_data_directory_if_that_is_mounted(mounts: str, script: str, is_twin: bool) -> None:
+    second = POSTGRES | {"data_volumes": tuple(mounts.split()), "command": ("sh", "-c", script)}
+    state = pair(POSTGRES | {"data_volumes": ("/srv/pg:/var/lib/postgresql/data",)}, second)
+    (server, other), rows = created(state), state.containers
+    assert started(state, make(rows[1]), other) == ([] if is_twin else [2])
+    assert started(state, server, make(rows[2])) == ([] if is_twin else [1])
