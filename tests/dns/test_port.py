@@ -1,9 +1,7 @@
 """The rules of dns.port, over its real socket and in this process."""
 
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from math import inf
 from pathlib import Path
 from random import Random
 
@@ -19,6 +17,7 @@ from dns.responder import Responder
 from dns.upstream import Upstreams
 from dns.zone import Zone, ZoneChange, diff_zones, make_zone
 from tests.dns.questions import make_shop
+from tests.fakes.steps import StepClock, processor_time
 
 pytestmark = pytest.mark.tier(2)
 
@@ -197,31 +196,19 @@ async def test_zone_that_is_too_large_is_said_to_the_caller(tmp_path: Path, monk
             await client.publish(make_shop(7))
 
 
-class Steps(trio.abc.Instrument):
-    """Processor time of the longest step between two checkpoints."""
-
-    longest = 0.0
-    began = inf
-
-    def before_task_step(self, task: object) -> None:
-        self.began = time.process_time()
-
-    def after_task_step(self, task: object) -> None:
-        self.longest = max(self.longest, time.process_time() - self.began)
-
-
 @pytest.mark.tier(4)
 async def test_no_step_is_long_while_a_large_zone_comes_and_replaces_another(tmp_path: Path) -> None:
     zones = [
         make_zone(serial, {f"n{number}.{serial}": (f"10.42.{number % 256}.1",) for number in range(40_000)})
         for serial in (1, 2)
     ]
-    steps = Steps()
+    steps = StepClock()
     async with control_port(tmp_path / "s") as (_, responder), await ControlClient.connect(tmp_path / "s") as client:
         trio.lowlevel.add_instrument(steps)
-        for zone in zones:
-            await client.publish(zone)
+        with processor_time(), steps.measuring("publishing"):
+            for zone in zones:
+                await client.publish(zone)
         trio.lowlevel.remove_instrument(steps)
         assert len(responder.zone.names) == 40_000
     # Some milliseconds; in one piece it took a second.
-    assert steps.longest < 0.1
+    steps.check()
