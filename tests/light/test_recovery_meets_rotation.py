@@ -109,7 +109,10 @@ def test_voter_that_has_missed_a_rotation_votes_for_a_host_that_it_does_not_know
     first, second, off = light.make(3)
     turn_off(light, off, first)
     new = light.join()
+    # `host rm` first deactivates its host. A candidate at that moment could take the vote of the one that is off.
+    do(first, "host", "deactivate", new.name)
     do(first, "host", "rm", second.name, "--force", "--yes")
+    do(first, "host", "activate", new.name)
     wanted = {node.cluster()["nodeId"] for node in (first, new)} | {identity_of(off).node}
     eventually(lambda: {*new.cluster()["voters"]} == wanted, "the new host votes")
     light.kill(second)  # It has the old key, and would tell the address.
