@@ -133,12 +133,13 @@ class Twins:
     def _may_serve_from(self, row: Container, kind: str, owner: Container, name: str) -> bool:
         """Whether a container runs a script that can write to the volume or folder `name` of `owner`.
 
-        Unless its configured data directory is mounted, a script may choose any other within its mounts.
+        A script can choose any data directory within its mounts, even beside its own: `pg_upgrade` starts two servers.
         """
         if not _runs_unknown_program(row.launch) or self._location(row, name) != self._location(owner, name):
             return False
-        if mounts_data_directory(kind, row.launch):
-            return False
+        command = command_line(row.launch)
+        if (command.startswith("-") or server_in(command)) and mounts_data_directory(kind, row.launch):
+            return False  # The server itself, whose data directory is known.
         written = written_sources(row.launch)
         return is_within(name, written) or not (is_folder(name) or DATA_ROOTS.isdisjoint(written))
 

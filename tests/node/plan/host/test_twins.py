@@ -275,12 +275,12 @@ def test_system_folder_does_not_pass_for_data_of_its_own() -> None:
         ("/srv:/host", "export PGDATA=/host/pg; exec docker-entrypoint.sh postgres", True),
         ("/srv/pg:/pg own:/var/lib/postgresql/data", 'postgres -D "/pg"', True),
         ("/srv/pg:/pg", "cd /pg && postgres -D .", True),
-        ("/srv:/host", "cd /host && PGDATA=/host/replica ./start.sh", False),
-        ("/srv/pg:/primary own:/var/lib/postgresql/data", "/replica.sh", False),
+        ("/srv:/host", "cd /host && PGDATA=/host/replica exec postgres", False),
+        ("/srv/pg:/old own:/var/lib/postgresql/data", "/upgrade.sh", True),
         ("/srv:/app", "cd /app && psql -h db -f schema.sql", False),
     ],
 )
-def test_script_is_judged_by_its_data_directory_if_that_is_mounted(mounts: str, script: str, is_twin: bool) -> None:
+def test_script_is_exempt_only_if_its_data_directory_is_known(mounts: str, script: str, is_twin: bool) -> None:
     second = POSTGRES | {"data_volumes": tuple(mounts.split()), "command": ("sh", "-c", script)}
     state = pair(POSTGRES | {"data_volumes": ("/srv/pg:/var/lib/postgresql/data",)}, second)
     (server, other), rows = created(state), state.containers
