@@ -220,13 +220,22 @@ def test_unknown_program_waits_for_a_server_within_a_system_folder_that_it_mount
         shell(cluster, "h2", "docker rm -f inner")
 
 
-def test_script_starts_no_second_server_through_an_enclosing_mount(cluster: Cluster) -> None:
+@pytest.mark.parametrize(
+    "command",
+    [
+        "-- sh /host/start.sh",
+        "-v own:/var/lib/postgresql/data -- sh -c 'sh /host/start.sh && exec postgres'",
+        "-v own:/var/lib/postgresql/data -- postgres -c data_directory=/host/first",
+    ],
+    ids=["script", "script-before-server", "option"],
+)
+def test_no_second_server_starts_through_an_enclosing_mount(cluster: Cluster, command: str) -> None:
     shell(cluster, "h2", "echo 'PGDATA=/host/first exec docker-entrypoint.sh postgres' >/var/lib/start.sh")
     rule = "--label io.rancher.scheduler.affinity:host_label=corral.host=h2"
     create = f"node service create --create-stack -e POSTGRES_PASSWORD=a --wait-timeout 30 {rule}"
     try:
         shell(cluster, "h2", f"{create} two/a {IMAGE} -v /var/lib/first:/var/lib/postgresql/data")
-        second = shell(cluster, "h2", f"{create} two/b {IMAGE} -v /var/lib:/host -- sh /host/start.sh", check=False)
+        second = shell(cluster, "h2", f"{create} two/b {IMAGE} -v /var/lib:/host {command}", check=False)
         assert (second.returncode, "a second server corrupts" in second.stderr) == (1, True), second.stderr
     finally:
         cluster.node("h1", "stack", "rm", "two", "--yes", check=False)

@@ -21,16 +21,15 @@ from node.state.resources.volumes import (
     is_on_network,
     is_within,
     may_lose_data,
-    mounts_with_targets,
     shared_folders,
     sources_of,
 )
 from node.state.rules.databases import (
     MAX_COMMAND_CHARS,
     command_line,
+    data_sources,
     database_kind,
-    find_data_directory,
-    mounts_data_directory,
+    possible_data_sources,
     programs_in,
     server_in,
 )
@@ -116,7 +115,10 @@ class Twins:
         return common[0] if 0 < len(common) == min(len(mine), len(theirs)) else None
 
     def _common_database(self, row: Container, other: Container) -> str | None:
-        """Return the volume or folder in which two database servers have the same data directory, or None."""
+        """Return a volume or folder with one database server's data to which the other can write, or None.
+
+        It does not matter where the other seems to keep its own: a script, an option or a config file can change that.
+        """
         server, peer = (row, other) if self._database_of(row) else (other, row)
         if (kind := self._database_of(server)) is None:
             return None
@@ -124,34 +126,21 @@ class Twins:
         may_be_server = is_same_image and (self._has_same_command(row, other) or _runs_unknown_program(peer.launch))
         if kind != self._database_of(peer) and not may_be_server:
             return None
-        mine, theirs = self._data_directory(row, kind), self._data_directory(other, kind)
-        same = [name for location, name in mine.items() if location in theirs]
-        same += (name for name in theirs.values() if self._may_serve_from(row, kind, other, name))
-        same += (name for name in mine.values() if self._may_serve_from(other, kind, row, name))
-        return next(iter(same), None)
+        mine, theirs = data_sources(kind, row.launch), data_sources(kind, other.launch)
+        if not mine and not theirs:  # The image or a script chooses the directory.
+            mine, theirs = possible_data_sources(row.launch), possible_data_sources(other.launch)
+        return self._find_writable(row, theirs, owner=other) or self._find_writable(other, mine, owner=row)
 
-    def _may_serve_from(self, row: Container, kind: str, owner: Container, name: str) -> bool:
-        """Whether a container runs a script that can write to the volume or folder `name` of `owner`.
-
-        A script can choose any data directory within its mounts, even beside its own: `pg_upgrade` starts two servers.
-        """
-        if not _runs_unknown_program(row.launch) or self._location(row, name) != self._location(owner, name):
-            return False
-        command = command_line(row.launch)
-        if (command.startswith("-") or server_in(command)) and mounts_data_directory(kind, row.launch):
-            return False  # The server itself, whose data directory is known.
+    def _find_writable(self, row: Container, names: Iterable[str], *, owner: Container) -> str | None:
+        """Return one of the volumes and folders `names` of `owner` to which `row` can write, or None."""
         written = written_sources(row.launch)
-        return is_within(name, written) or not (is_folder(name) or DATA_ROOTS.isdisjoint(written))
-
-    def _data_directory(self, row: Container, kind: str) -> dict[object, str]:
-        """Return location → name of its volume or folder for a server's data directory; empty if it is not mounted."""
-        launch = row.launch
-        command = command_line(launch)
-        mounts = {target: name for name, target, writes in mounts_with_targets(launch.data_volumes) if writes}
-        if (found := find_data_directory(kind, command, launch.environment, mounts)) is None:
-            return {}
-        name, rest = found
-        return {self._location(row, name + rest) if is_folder(name) else (self._location(row, name), rest): name}
+        mounted = {self._location(row, name) for name in written}
+        for name in names:
+            location = self._location(owner, name)
+            is_enclosed = is_within(name, written) if is_folder(name) else not DATA_ROOTS.isdisjoint(written)
+            if location in mounted or (is_enclosed and self._location(row, name) == location):
+                return name
+        return None
 
     def _database_of(self, row: Container) -> str | None:
         """Return the kind of database server that a container may run; None for its clients and for other images."""

@@ -77,10 +77,24 @@ def _configured_directory(kind: str, command: str, variables: Mapping[str, str])
     return option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
 
 
-def mounts_data_directory(kind: str, launch: LaunchConfig) -> bool:
-    """Whether a container has a volume or folder where its options, variables or defaults put a server's data."""
-    targets = [target for _, target, writes in mounts_with_targets(launch.data_volumes) if writes]
-    return is_within(_configured_directory(kind, command_line(launch), launch.environment), targets)
+def data_sources(kind: str, launch: LaunchConfig) -> list[str]:
+    """Return the volume with a server's data directory, or its path on the host; empty if it is not found mounted."""
+    found = find_data_directory(kind, command_line(launch), launch.environment, _writable_mounts(launch))
+    if found is None:
+        return []
+    name, rest = found
+    return [name + rest if is_folder(name) else name]
+
+
+def possible_data_sources(launch: LaunchConfig) -> list[str]:
+    """Return all the volumes and folders in which a server might keep its data."""
+    mounts = _writable_mounts(launch)
+    return [mounts[each] for each in _possible_data_mounts(mounts, f" {command_line(launch)}"[:MAX_COMMAND_CHARS])]
+
+
+def _writable_mounts(launch: LaunchConfig, *, with_system: bool = False) -> dict[str, str]:
+    listed = mounts_with_targets(launch.data_volumes, with_system=with_system)
+    return {target: name for name, target, writes in listed if writes}
 
 
 def untracked_data_directory(launch: LaunchConfig) -> str | None:
@@ -92,8 +106,7 @@ def untracked_data_directory(launch: LaunchConfig) -> str | None:
     kind = "postgres" if "PGDATA" in launch.environment else server_in(command) or database_kind(launch.image)
     if kind is None or may_lose_data(launch):
         return None
-    listed = mounts_with_targets(launch.data_volumes, with_system=True)
-    mounts = {target: name for name, target, writes in listed if writes}
+    mounts = _writable_mounts(launch, with_system=True)
     source, rest = locate_in_mounts(_configured_directory(kind, command, launch.environment), mounts) or ("", "")
     return (source.rstrip("/") + rest or "/") if is_folder(source) and is_system_path(source) else None
 
@@ -117,6 +130,11 @@ def programs_in(command: str) -> Iterator[str]:
 
 def _likely_data_mount(targets: Collection[str], command: str) -> str:
     """Return where a server keeps its data if its image or a config file decides that; empty if that is unclear."""
-    config = _CONFIG_FILE.search(command)
-    possible = [each for each in targets if config and not (is_within(each, _NO_DATA) or is_within(config[1], [each]))]
+    possible = _possible_data_mounts(targets, command) if _CONFIG_FILE.search(command) else []
     return next(filter(_OTHER_FOLDERS.fullmatch, targets), possible[0] if len(possible) == 1 else "")
+
+
+def _possible_data_mounts(targets: Collection[str], command: str) -> list[str]:
+    """Return the mount points that are neither in _NO_DATA nor contain the config file that a command names."""
+    config = _CONFIG_FILE.search(command)
+    return [each for each in targets if not is_within(each, _NO_DATA) and not (config and is_within(config[1], [each]))]

@@ -170,7 +170,7 @@ def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None
         ({"command": ("sh", "-c", "set -e; while :; do pg_dump shop 2>&1 | gzip >/b/x; sleep 1d; done")}, "", False),
         ({"command": ("sh", "-c", "while true; do pg_dump shop; sleep 60; done")}, "", False),
         ({"data_volumes": ("db:/pg",), "environment": {"PGDATA": "/pg/"}}, "", True),
-        ({"environment": {"PGDATA": "/data/second"}}, "", False),
+        ({"environment": {"PGDATA": "/data/second"}}, "", True),
         ({"data_volumes": ("db:/pg",), "command": ("postgres", "-D", "/pg")}, "", True),
         ({"data_volumes": ("db:/var/lib/postgresql/18/docker",), "image_uuid": "docker:postgres:18"}, "", True),
         ({"data_volumes": ("logs:/var/lib/postgresql/archive",), "environment": {"ROLE": "standby"}}, "", False),
@@ -179,8 +179,8 @@ def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None
         ({"command": ("sh", "-c", "sleep 5; pg_dump -c postgres")}, "", False),
         ({"data_volumes": ("db:/pg", "conf:/etc/pg"), "command": ("-c", "config_file=/etc/pg/pg.conf")}, "", True),
         ({"command": ("bash", "-e", "-c", "exec gosu postgres postgres")}, "", True),
-        ({"command": ("sh", "-c", "PGDATA=/data/second postgres")}, "", False),
-        ({"data_volumes": ("db:/backups",), "environment": {"A": "1"}}, "", False),
+        ({"command": ("sh", "-c", "PGDATA=/data/second postgres")}, "", True),
+        ({"data_volumes": ("db:/backups",), "environment": {"A": "1"}}, "", True),
         ({"image_uuid": "docker:redis"}, "", False),
         ({"data_volumes": ("other:/data", "logs:/logs")}, "", False),
     ],
@@ -268,21 +268,46 @@ def test_system_folder_does_not_pass_for_data_of_its_own() -> None:
     assert started(state, *created(state)) == [1]
 
 
-@pytest.mark.parametrize(
-    ("mounts", "script", "is_twin"),
-    [
-        ("/srv/pg:/pg", "export PGDATA=/pg; exec docker-entrypoint.sh postgres", True),
-        ("/srv:/host", "export PGDATA=/host/pg; exec docker-entrypoint.sh postgres", True),
-        ("/srv/pg:/pg own:/var/lib/postgresql/data", 'postgres -D "/pg"', True),
-        ("/srv/pg:/pg", "cd /pg && postgres -D .", True),
-        ("/srv:/host", "cd /host && PGDATA=/host/replica exec postgres", False),
-        ("/srv/pg:/old own:/var/lib/postgresql/data", "/upgrade.sh", True),
-        ("/srv:/app", "cd /app && psql -h db -f schema.sql", False),
-    ],
-)
-def test_script_is_exempt_only_if_its_data_directory_is_known(mounts: str, script: str, is_twin: bool) -> None:
-    second = POSTGRES | {"data_volumes": tuple(mounts.split()), "command": ("sh", "-c", script)}
-    state = pair(POSTGRES | {"data_volumes": ("/srv/pg:/var/lib/postgresql/data",)}, second)
-    (server, other), rows = created(state), state.containers
-    assert started(state, make(rows[1]), other) == ([] if is_twin else [2])
-    assert started(state, server, make(rows[2])) == ([] if is_twin else [1])
+def are_kept_apart(first: dict[str, Any], second: dict[str, Any]) -> bool:
+    """Whether each of two PostgreSQL containers waits while the other runs; fails if only one of them does."""
+    state = pair(POSTGRES | first, POSTGRES | second)
+    (one, other), rows = created(state), state.containers
+    starts = started(state, make(rows[1]), other) + started(state, one, make(rows[2]))
+    assert starts in ([], [2, 1])
+    return not starts
+
+
+SERVER_COMMANDS = [
+    None,
+    ("postgres", "-c", "data_directory=/old"),
+    ("-c", "config_file=/etc/other.conf"),
+    ("/upgrade.sh",),
+    ("/my-entrypoint.sh", "postgres"),
+    ("sh", "-c", "/upgrade.sh && exec postgres"),
+    ("sh", "-c", "postgres -D $OLD"),
+    ("sh", "-c", "cd /old && postgres -D ."),
+]
+
+
+@pytest.mark.parametrize("command", SERVER_COMMANDS)
+@pytest.mark.parametrize("own", [(), ("own:/var/lib/postgresql/data",)])
+@pytest.mark.parametrize(("data", "mount"), [("db", "db"), ("/srv/pg", "/srv"), ("/srv/pg", "/srv/pg/data")])
+def test_write_access_to_a_data_directory_decides_whatever_the_command(
+    command: tuple[str, ...] | None, own: tuple[str, ...], data: str, mount: str
+) -> None:
+    server = {"data_volumes": (f"{data}:/var/lib/postgresql",)}
+    assert are_kept_apart(server, {"data_volumes": (f"{mount}:/old", *own), "command": command})
+    assert not are_kept_apart(server, {"data_volumes": (f"{mount}:/old:ro", *own), "command": command})
+
+
+@pytest.mark.parametrize("command", SERVER_COMMANDS)
+def test_any_common_mount_counts_if_neither_data_directory_is_known(command: tuple[str, ...] | None) -> None:
+    for mount, is_data in (("db:/home/postgres/pgdata", True), ("sql:/docker-entrypoint-initdb.d", False)):
+        first = {"data_volumes": (mount,)}
+        assert are_kept_apart(first, first | {"command": command, "environment": {"A": "1"}}) == is_data
+
+
+@pytest.mark.parametrize(("mount", "script"), [("dumps:/dumps", "/backup.sh"), ("/srv:/app", "cd /app && psql -f a")])
+def test_dump_scripts_and_clients_run_beside_their_server(mount: str, script: str) -> None:
+    server = {"data_volumes": ("/srv/pg:/var/lib/postgresql/data", "dumps:/dumps")}
+    assert not are_kept_apart(server, {"data_volumes": (mount,), "command": ("sh", "-c", script)})
