@@ -98,7 +98,8 @@ async def _find_conflicts(call: Call, new: _Creation, found: Iterable[_Found]) -
 
     @cache
     def tracked_on(host_id: int) -> set[str]:
-        return set(_data_on(call, call.state.hosts[host_id]))
+        host = call.state.hosts.get(host_id)  # It may have been purged since it answered.
+        return set() if host is None else set(_data_on(call, host))
 
     def is_exempt(host: Host, container: ComposeContainer) -> bool:
         name = comparable_name(container.service)
