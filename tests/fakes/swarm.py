@@ -52,6 +52,7 @@ class ModelDocker(DockerSwarm):
     def __init__(self, world: "SwarmWorld", address: str) -> None:
         self.world, self.address = world, address
         self.is_on, self.is_manager, self.is_locked, self.has_live_restore = True, False, False, False
+        self.has_stuck_task = False
         self.is_walled = False
         """Whether a firewall keeps other managers out."""
         self.group: Group | None = None
@@ -143,7 +144,7 @@ class ModelDocker(DockerSwarm):
         assert not node.is_voter
 
     async def has_tasks(self) -> bool:
-        return False
+        return self.has_stuck_task
 
     async def has_bridge(self) -> bool:
         return self.bridge

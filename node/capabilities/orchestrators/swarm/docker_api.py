@@ -90,10 +90,11 @@ class DockerSwarm:
         except EngineError as error:
             if "context deadline exceeded" not in str(error):
                 raise
-            await self._wait_for_tasks_to_stop()  # A second request succeeds even while they run.
+            await self.wait_for_tasks_to_stop()  # A second request succeeds even while they run.
             await self._call("POST", "/swarm/leave?force=true")
 
-    async def _wait_for_tasks_to_stop(self) -> None:
+    async def wait_for_tasks_to_stop(self) -> None:
+        """Return when no task runs on this host; raises EngineError after TASK_STOP_TIMEOUT seconds."""
         with trio.move_on_after(TASK_STOP_TIMEOUT):
             while await self.has_tasks():
                 await trio.sleep(1)

@@ -132,6 +132,8 @@ class SwarmKeeper:
         """Leave the swarm if it is Corral's, and delete `docker_gwbridge` if it was created for that swarm."""
         if await self._is_in_own_swarm():
             await self._leave()
+        elif self._note and (await self._docker.local()).state == "inactive":
+            await self._docker.wait_for_tasks_to_stop()  # An earlier attempt may have left some running.
         if self._made_bridge.exists() and (await self._docker.local()).state == "inactive":
             await self._docker.remove_bridge()
 
@@ -253,6 +255,7 @@ class SwarmKeeper:
 
     async def _leave(self) -> None:
         await self._docker.leave()
+        await self._docker.wait_for_tasks_to_stop()
         await self._write(None)
         self._confirmed_at = 0
 

@@ -206,6 +206,18 @@ async def test_swarm_of_others_is_neither_used_nor_left(tmp_path: Path) -> None:
     assert (world.managers, world.dockers[1].bridge) == ([2], True)
 
 
+async def test_no_attempt_to_leave_succeeds_while_a_task_runs(tmp_path: Path, autojump_clock: MockClock) -> None:
+    world = await formed(tmp_path, 2)
+    [worker] = world.dockers.keys() - world.managers
+    world.dockers[worker].has_stuck_task = True
+    for _ in range(2):
+        with pytest.raises(EngineError, match="tasks of the swarm do not stop"):
+            await world.keepers[worker].remove()
+    world.dockers[worker].has_stuck_task = False
+    await world.keepers[worker].remove()
+    assert not world.dockers[worker].bridge
+
+
 async def test_host_with_a_new_data_folder_knows_its_swarm_again(tmp_path: Path) -> None:
     world = await formed(tmp_path, 2)
     before = [each.node_id for each in world.dockers.values()]
