@@ -355,8 +355,10 @@ def test_up_after_an_adoption_that_was_cut_short_starts_on_the_data(cluster: Clu
     write_project(cluster, "cut", COMPOSE_FILE)
     create = "docker exec cut-db-1 psql -c 'CREATE TABLE rows ()'"
     shell(cluster, "h2", f"cd /run/cut; {docker_compose} up -d --wait; {create}; {docker_compose} stop")
-    kill = "until grep -q 'are kept' log; do sleep 0.01; done; kill -9 $!"
-    shell(cluster, "h2", f"cd /run/cut; node compose up -d --adopt >log 2>&1 & {kill}")
+    kill = "{ grep -q 'are kept'; kill -9 $!; } <log"
+    shell(cluster, "h2", f"cd /run/cut; mkfifo log; node compose up -d --adopt >log 2>&1 & {kill}; rm log")
+    [stack] = (row["id"] for row in cluster.rows("h2", "environments") if row["name"] == "cut")
+    assert [row["state"] for row in cluster.rows("h2", "services") if row["environmentId"] == stack] == ["inactive"]
     shell(cluster, "h2", "cd /run/cut; node compose up -d")
     cluster.inside("h2", "cut_db_1", "psql", "-c", "TABLE rows")
     cluster.node("h1", "stack", "rm", "cut", "--yes")
