@@ -27,7 +27,7 @@ from node.state.resources.volumes import (
 from node.state.rules.databases import (
     MAX_COMMAND_CHARS,
     command_line,
-    data_sources,
+    data_source,
     database_kind,
     possible_data_sources,
     programs_in,
@@ -58,6 +58,17 @@ class TwinWait(NamedTuple):
     """Whether the container gives way to its twin, and reports that as `awaits_twin`."""
 
 
+class _ServerMounts(NamedTuple):
+    """The volumes and folders of a container that may run a database server."""
+
+    written: dict[object, str]
+    """The names of the writable ones, by location."""
+    possible: dict[object, str]
+    """Those in which its image or a config file might put the data directory."""
+    data: str | None
+    """The one with its data directory; None if that is not found."""
+
+
 class Twins:
     """Decides which containers of a host wait for a twin.
 
@@ -72,6 +83,7 @@ class Twins:
         self._running = {uuid for uuid, there in known.items() if there.status == "running"}
         self._starting = {row.uuid for row in active} - self._running
         self._data: dict[int, dict[object, str]] = {}
+        self._mounts: dict[tuple[int, str], _ServerMounts] = {}
 
     def holds_back(self, row: Container) -> TwinWait | None:
         """Return why a container must not start yet, or None if it may."""
@@ -126,21 +138,32 @@ class Twins:
         may_be_server = is_same_image and (self._has_same_command(row, other) or _runs_unknown_program(peer.launch))
         if kind != self._database_of(peer) and not may_be_server:
             return None
-        mine, theirs = data_sources(kind, row.launch), data_sources(kind, other.launch)
-        if not mine and not theirs:  # The image or a script chooses the directory.
-            mine, theirs = possible_data_sources(row.launch), possible_data_sources(other.launch)
-        return self._find_writable(row, theirs, owner=other) or self._find_writable(other, mine, owner=row)
-
-    def _find_writable(self, row: Container, names: Iterable[str], *, owner: Container) -> str | None:
-        """Return one of the volumes and folders `names` of `owner` to which `row` can write, or None."""
-        written = written_sources(row.launch)
-        mounted = {self._location(row, name) for name in written}
-        for name in names:
-            location = self._location(owner, name)
-            is_enclosed = is_within(name, written) if is_folder(name) else not DATA_ROOTS.isdisjoint(written)
-            if location in mounted or (is_enclosed and self._location(row, name) == location):
-                return name
+        mine, theirs = self._mounts_of(row, kind), self._mounts_of(other, kind)
+        if mine.data or theirs.data:
+            return self._writable_data(row, other, kind) or self._writable_data(other, row, kind)
+        if _runs_server(row.launch) and _runs_server(other.launch):  # Two backup scripts may share their dumps.
+            return next((name for location, name in mine.possible.items() if location in theirs.possible), None)
         return None
+
+    def _writable_data(self, row: Container, owner: Container, kind: str) -> str | None:
+        """Return the volume or folder with the data directory of `owner`, if `row` can write to any part of it."""
+        if (name := self._mounts_of(owner, kind).data) is None:
+            return None
+        location, written = self._location(owner, name), self._mounts_of(row, kind).written
+        if is_folder(name):
+            overlaps = any(is_within(name, [each]) or is_within(each, [name]) for each in written.values())
+        else:
+            overlaps = not DATA_ROOTS.isdisjoint(written.values())
+        return name if location in written or (overlaps and self._location(row, name) == location) else None
+
+    def _mounts_of(self, row: Container, kind: str) -> _ServerMounts:
+        if (row.id, kind) not in self._mounts:
+            self._mounts[row.id, kind] = _ServerMounts(
+                written={self._location(row, name): name for name in written_sources(row.launch)},
+                possible={self._location(row, name): name for name in possible_data_sources(row.launch)},
+                data=data_source(kind, row.launch),
+            )
+        return self._mounts[row.id, kind]
 
     def _database_of(self, row: Container) -> str | None:
         """Return the kind of database server that a container may run; None for its clients and for other images."""
@@ -151,7 +174,7 @@ class Twins:
         command = there.command if there and there.command else " ".join(given)
         if kind := server_in(command):
             return kind
-        may_serve = not given or given[0].startswith("-") or _runs_unknown_program(row.launch)
+        may_serve = _runs_server(row.launch) or _runs_unknown_program(row.launch)
         return database_kind(row.launch.image) if may_serve else None
 
     def _may_start_unseen(self, other: Container) -> bool:
@@ -202,6 +225,12 @@ def _describe_conflict(row: Container, other: Container, name: str) -> str:
     if ONE_OFF_LABEL in row.launch.labels:
         advice = f"run a shell or a script in that container, with `node exec {other.title} …`, or stop it first"
     return f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: {advice}"
+
+
+def _runs_server(launch: LaunchConfig) -> bool:
+    """Whether a container of a database's image has the default command, only adds options, or names the server."""
+    command = command_line(launch)
+    return not command or command.startswith("-") or server_in(command) is not None
 
 
 def _runs_unknown_program(launch: LaunchConfig) -> bool:

@@ -77,13 +77,10 @@ def _configured_directory(kind: str, command: str, variables: Mapping[str, str])
     return option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
 
 
-def data_sources(kind: str, launch: LaunchConfig) -> list[str]:
-    """Return the volume with a server's data directory, or its path on the host; empty if it is not found mounted."""
+def data_source(kind: str, launch: LaunchConfig) -> str | None:
+    """Return the volume or folder with a server's data directory; None if that is not found among its mounts."""
     found = find_data_directory(kind, command_line(launch), launch.environment, _writable_mounts(launch))
-    if found is None:
-        return []
-    name, rest = found
-    return [name + rest if is_folder(name) else name]
+    return None if found is None else found[0]
 
 
 def possible_data_sources(launch: LaunchConfig) -> list[str]:

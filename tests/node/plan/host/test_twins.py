@@ -291,7 +291,7 @@ SERVER_COMMANDS = [
 
 @pytest.mark.parametrize("command", SERVER_COMMANDS)
 @pytest.mark.parametrize("own", [(), ("own:/var/lib/postgresql/data",)])
-@pytest.mark.parametrize(("data", "mount"), [("db", "db"), ("/srv/pg", "/srv"), ("/srv/pg", "/srv/pg/data")])
+@pytest.mark.parametrize(("data", "mount"), [("db", "db"), ("/srv/pg", "/srv"), ("/srv/pg", "/srv/pg/18")])
 def test_write_access_to_a_data_directory_decides_whatever_the_command(
     command: tuple[str, ...] | None, own: tuple[str, ...], data: str, mount: str
 ) -> None:
@@ -300,9 +300,9 @@ def test_write_access_to_a_data_directory_decides_whatever_the_command(
     assert not are_kept_apart(server, {"data_volumes": (f"{mount}:/old:ro", *own), "command": command})
 
 
-@pytest.mark.parametrize("command", SERVER_COMMANDS)
+@pytest.mark.parametrize("command", [None, ("-c", "work_mem=1GB"), ("sh", "-c", "exec postgres")])
 def test_any_common_mount_counts_if_neither_data_directory_is_known(command: tuple[str, ...] | None) -> None:
-    for mount, is_data in (("db:/home/postgres/pgdata", True), ("sql:/docker-entrypoint-initdb.d", False)):
+    for mount, is_data in (("db:/pgdata", True), ("sql:/docker-entrypoint-initdb.d", False)):
         first = {"data_volumes": (mount,)}
         assert are_kept_apart(first, first | {"command": command, "environment": {"A": "1"}}) == is_data
 
@@ -311,3 +311,9 @@ def test_any_common_mount_counts_if_neither_data_directory_is_known(command: tup
 def test_dump_scripts_and_clients_run_beside_their_server(mount: str, script: str) -> None:
     server = {"data_volumes": ("/srv/pg:/var/lib/postgresql/data", "dumps:/dumps")}
     assert not are_kept_apart(server, {"data_volumes": (mount,), "command": ("sh", "-c", script)})
+
+
+@pytest.mark.parametrize("command", [None, ("/backup.sh",), ("bash",)])
+def test_scripts_may_share_a_folder_that_holds_no_known_data_directory(command: tuple[str] | None) -> None:
+    script = {"data_volumes": ("dumps:/dumps",), "command": ("/backup.sh",)}
+    assert not are_kept_apart(script, script | {"command": command, "environment": {"PGHOST": "other"}})
