@@ -14,10 +14,10 @@ from node.state.resources.volumes import is_folder, is_system_path, is_within, m
 MAX_COMMAND_CHARS = 2048
 """How much of a command is searched for a database server."""
 _DATABASES = {
-    "postgres": re.compile(r"postgres(ql)?|postgis|pgvector|timescaledb(-ha)?"),
-    "mysql": re.compile(r"mysqld?|mariadbd?"),
+    "postgres": re.compile(r"postgres(ql(-repmgr)?)?|postgis|pgvector|pgautoupgrade|timescaledb(-ha)?"),
+    "mysql": re.compile(r"mysql(d|-server)?|mariadb(d|-galera)?|percona(-server)?"),
     "redis": re.compile(r"(redis|valkey|keydb)(-stack)?(-server)?"),
-    "mongo": re.compile(r"mongo(d|db)?"),
+    "mongo": re.compile(r"mongo(d|db(-community-server)?)?"),
 }
 """The names of the images and programs of common databases, whose role no tag, variable or option changes."""
 SERVER_PROGRAMS = frozenset(
@@ -29,7 +29,9 @@ _DEFAULT_FOLDERS = {
     "redis": "/data",
     "mongo": "/data/db",
 }
-_OTHER_FOLDERS = re.compile(r"(/var/lib/postgresql/\d+/[A-Za-z0-9_]+|/data|/bitnami/[A-Za-z0-9_]+(/data)?)/?")
+_OTHER_FOLDERS = re.compile(
+    r"(/var/lib/postgresql/\d+/[A-Za-z0-9_]+|/data|(/bitnami/[A-Za-z0-9_]+|/home/postgres/pgdata)(/data)?)/?"
+)
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r""" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])["']?(/[^\s;&|"']*)""")
 _SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
@@ -128,7 +130,7 @@ def programs_in(command: str) -> Iterator[str]:
 def _likely_data_mount(targets: Collection[str], command: str) -> str:
     """Return where a server keeps its data if its image or a config file decides that; empty if that is unclear."""
     possible = _possible_data_mounts(targets, command) if _CONFIG_FILE.search(command) else []
-    return next(filter(_OTHER_FOLDERS.fullmatch, targets), possible[0] if len(possible) == 1 else "")
+    return max(filter(_OTHER_FOLDERS.fullmatch, targets), key=len, default=possible[0] if len(possible) == 1 else "")
 
 
 def _possible_data_mounts(targets: Collection[str], command: str) -> list[str]:

@@ -269,7 +269,7 @@ def test_system_folder_does_not_pass_for_data_of_its_own() -> None:
 
 
 def are_kept_apart(first: dict[str, Any], second: dict[str, Any]) -> bool:
-    """Whether each of two PostgreSQL containers waits while the other runs; fails if only one of them does."""
+    """Whether each of two containers, by default of PostgreSQL, waits while the other runs; fails if only one does."""
     state = pair(POSTGRES | first, POSTGRES | second)
     (one, other), rows = created(state), state.containers
     starts = started(state, make(rows[1]), other) + started(state, one, make(rows[2]))
@@ -317,3 +317,19 @@ def test_dump_scripts_and_clients_run_beside_their_server(mount: str, script: st
 def test_scripts_may_share_a_folder_that_holds_no_known_data_directory(command: tuple[str] | None) -> None:
     script = {"data_volumes": ("dumps:/dumps",), "command": ("/backup.sh",)}
     assert not are_kept_apart(script, script | {"command": command, "environment": {"PGHOST": "other"}})
+
+
+@pytest.mark.parametrize(
+    ("image", "path"),
+    [
+        ("pgautoupgrade/pgautoupgrade", "/var/lib/postgresql/data"),
+        ("timescale/timescaledb-ha", "/home/postgres/pgdata"),
+        ("bitnami/postgresql-repmgr", "/bitnami/postgresql"),
+        ("bitnami/mariadb-galera", "/bitnami/mariadb"),
+        ("percona", "/var/lib/mysql"),
+        ("mongodb/mongodb-community-server", "/data/db"),
+    ],
+)
+def test_other_distributions_of_a_database_are_recognised(image: str, path: str) -> None:
+    server = {"image_uuid": f"docker:{image}", "data_volumes": ("imports:/data", f"db:{path}")}
+    assert are_kept_apart(server, server | {"data_volumes": ("db:/old",), "command": ("/upgrade.sh",)})
