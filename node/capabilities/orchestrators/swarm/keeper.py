@@ -133,7 +133,7 @@ class SwarmKeeper:
         if await self._is_in_own_swarm():
             await self._leave()
         elif self._note and (await self._docker.local()).state == "inactive":
-            await self._docker.wait_for_tasks_to_stop()  # An earlier attempt may have left some running.
+            await self._forget_swarm()
         if self._made_bridge.exists() and (await self._docker.local()).state == "inactive":
             await self._docker.remove_bridge()
 
@@ -211,7 +211,7 @@ class SwarmKeeper:
         note = MembershipNote(choice=_choice(environment), epoch=record.epoch, swarm_id=record.id)
         submit, chosen_at = self._outside.replica.submit, environment.chosen_at
         if move in ("found", "join"):
-            await self._write(None)
+            await self._forget_swarm()
         if move == "wait":
             return self._waiting(
                 "waits for the swarm's founder", "the swarm's founder makes no progress: see its status"
@@ -255,9 +255,14 @@ class SwarmKeeper:
 
     async def _leave(self) -> None:
         await self._docker.leave()
-        await self._docker.wait_for_tasks_to_stop()
-        await self._write(None)
+        await self._forget_swarm()
         self._confirmed_at = 0
+
+    async def _forget_swarm(self) -> None:
+        """Delete the note of a swarm that Docker has left, once its tasks have stopped."""
+        if self._note is not None:
+            await self._docker.wait_for_tasks_to_stop()
+            await self._write(None)
 
     async def _ask_managers(
         self, state: State, host: Host, request: AskStanding

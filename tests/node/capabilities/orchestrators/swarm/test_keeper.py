@@ -213,6 +213,8 @@ async def test_no_attempt_to_leave_succeeds_while_a_task_runs(tmp_path: Path, au
     for _ in range(2):
         with pytest.raises(EngineError, match="tasks of the swarm do not stop"):
             await world.keepers[worker].remove()
+        await world.run(10)
+        assert "tasks of the swarm do not stop" in message(world, worker)
     world.dockers[worker].has_stuck_task = False
     await world.keepers[worker].remove()
     assert not world.dockers[worker].bridge
