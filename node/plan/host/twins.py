@@ -7,7 +7,6 @@ Twins on different hosts, with shared storage, follow the one-bit mutual exclusi
 Exclusion Problem", part II): a container starts only if the state shows `awaits_twin` for its twin, and not for itself.
 """
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
@@ -25,12 +24,12 @@ from node.state.resources.volumes import (
     sources_of,
 )
 from node.state.rules.databases import (
-    MAX_COMMAND_CHARS,
     command_line,
     data_source,
     database_kind,
+    may_run_server,
     possible_data_sources,
-    programs_in,
+    runs_server,
     server_in,
 )
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume, written_sources
@@ -40,13 +39,6 @@ REPORT_DELAY_MS = 15_000
 _ROOT_PREFIXES = tuple(f"{root}{slash}:" for root in sorted(DATA_ROOTS) for slash in ("", "/"))
 """How the mounts begin that contain the named volumes of a host."""
 _SAME_PROGRAM = "runs the same program on"
-_NO_SERVER = re.compile(
-    r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
-    r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
-    r"|set|export|cd|test|exit|:|true|done|fi"
-    r"|sleep|cat|ls|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip|bzip2|xz|zstd"
-)
-"""The clients and utilities in a database's image that are known not to start its server."""
 
 
 class TwinWait(NamedTuple):
@@ -135,13 +127,14 @@ class Twins:
         if (kind := self._database_of(server)) is None:
             return None
         is_same_image = split_image(row.launch.image)[0] == split_image(other.launch.image)[0]
-        may_be_server = is_same_image and (self._has_same_command(row, other) or _runs_unknown_program(peer.launch))
+        is_script = bool(command := command_line(peer.launch)) and may_run_server(command)
+        may_be_server = is_same_image and (self._has_same_command(row, other) or is_script)
         if kind != self._database_of(peer) and not may_be_server:
             return None
         mine, theirs = self._mounts_of(row, kind), self._mounts_of(other, kind)
         if mine.data or theirs.data:
             return self._writable_data(row, other, kind) or self._writable_data(other, row, kind)
-        if _runs_server(row.launch) and _runs_server(other.launch):  # Two backup scripts may share their dumps.
+        if all(runs_server(command_line(each.launch)) for each in (row, other)):  # Backup scripts may share dumps.
             return next((name for location, name in mine.possible.items() if location in theirs.possible), None)
         return None
 
@@ -174,8 +167,7 @@ class Twins:
         command = there.command if there and there.command else " ".join(given)
         if kind := server_in(command):
             return kind
-        may_serve = _runs_server(row.launch) or _runs_unknown_program(row.launch)
-        return database_kind(row.launch.image) if may_serve else None
+        return database_kind(row.launch.image) if may_run_server(" ".join(given)) else None
 
     def _may_start_unseen(self, other: Container) -> bool:
         """Whether a container on another host may have started without the state knowing it yet."""
@@ -225,20 +217,6 @@ def _describe_conflict(row: Container, other: Container, name: str) -> str:
     if ONE_OFF_LABEL in row.launch.labels:
         advice = f"run a shell or a script in that container, with `node exec {other.title} …`, or stop it first"
     return f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: {advice}"
-
-
-def _runs_server(launch: LaunchConfig) -> bool:
-    """Whether a container of a database's image has the default command, only adds options, or names the server."""
-    command = command_line(launch)
-    return not command or command.startswith("-") or server_in(command) is not None
-
-
-def _runs_unknown_program(launch: LaunchConfig) -> bool:
-    """Whether a container has a command, such as a script, that may start the server of its image."""
-    command = command_line(launch)
-    if not command or "--sentinel" in command:
-        return False
-    return len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, programs_in(command)))
 
 
 def _has_yielded(row: Container) -> bool:

@@ -23,6 +23,13 @@ _DATABASES = {
 SERVER_PROGRAMS = frozenset(
     {"postgres", "mysqld", "mariadbd", "mongod", "redis-server", "valkey-server", "keydb-server"}
 )
+_NO_SERVER = re.compile(
+    r"psql|pgbench|pg_(dump|dumpall|restore|isready|basebackup)|mysql(dump|admin|check)?|mongo(sh|dump|restore)?"
+    r"|mariadb(-(dump|admin|check|backup))?|(redis|valkey|keydb)-(cli|sentinel)"
+    r"|set|export|cd|test|exit|:|true|done|fi"
+    r"|sleep|cat|ls|tail|echo|date|chown|chmod|mkdir|cp|mv|rm|find|tar|gzip|bzip2|xz|zstd"
+)
+"""The clients and utilities in a database's image that are known not to start its server."""
 _DEFAULT_FOLDERS = {
     "postgres": "/var/lib/postgresql/data",
     "mysql": "/var/lib/mysql",
@@ -57,6 +64,17 @@ def command_line(launch: LaunchConfig) -> str:
 def server_in(command: str) -> str | None:
     """Return the kind of database whose server a command line starts, or None."""
     return next((database_kind(each) for each in programs_in(command) if each in SERVER_PROGRAMS), None)
+
+
+def runs_server(command: str) -> bool:
+    """Whether a command line for a database's image is empty, only adds options, or names the server."""
+    return not command or command.startswith("-") or server_in(command) is not None
+
+
+def may_run_server(command: str) -> bool:
+    """Whether a command line for a database's image may start its server, as any unknown program or script might."""
+    is_unknown = len(command) > MAX_COMMAND_CHARS or not all(map(_NO_SERVER.fullmatch, programs_in(command)))
+    return "--sentinel" not in command and (is_unknown or runs_server(command))
 
 
 def find_data_directory(
