@@ -40,6 +40,7 @@ from node.engine.project_mounts import Inspected, PayloadMissingError, ProjectMo
 from node.engine.pulled import PulledImages
 from node.engine.raw import connect_port, connect_raw, get_raw
 from node.engine.restarts import RestartDetector
+from node.engine.second_servers import SecondServerGuard
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import DockerStreams
@@ -136,6 +137,7 @@ class DockerEngine:
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
         self._identities = ImageIdentities(resolv_dir.with_name("image-ids"))
         self._restarts = RestartDetector(resolv_dir.with_name("docker-start"), host_root)
+        self._second_servers = SecondServerGuard(self._call, cluster_id, host_root)
         self._log_limits = LogLimits()
         self._folders: tuple[docker.APIClient, list[str]] | None = None
         """The client that has asked for Docker's data folders, and the folders."""
@@ -324,14 +326,15 @@ class DockerEngine:
                 self._invalidate(each)
 
     async def start(self, external_id: str) -> None:
-        """Start a container; starting a running one is no error."""
+        """Start a container; starting a running one is no error. A second server on a database's data is refused."""
         if self._project_mounts.folders.path.exists():
             for each in await self._call(lambda client: self._project_mounts.find_recipients(client, external_id)):
                 await self._deliver_files(each)
         await self._call(self._restarts.refresh)
-        await self._check_not_stopping()
         try:
-            await self._call(lambda client: client.start(external_id))
+            async with self._second_servers.starting(external_id):
+                await self._check_not_stopping()
+                await self._call(lambda client: client.start(external_id))
         except EngineError as error:
             message = str(error)
             if error.code == "address-taken":

@@ -80,19 +80,32 @@ def _data_directories(
     if kind := server_in(command) or database_kind(row["Image"]):
         with suppress(docker.errors.NotFound):
             details = client.inspect_container(row["Id"])
-            variables = dict(each.partition("=")[::2] for each in details["Config"].get("Env") or ())
-            command = " ".join((details["Path"], *(details["Args"] or ())))
-            found.append(find_data_directory(kind, command, variables, mounts))
+            found.append(find_data_directory(kind, *command_and_variables(details), mounts))
     return sorted(set(filter(None, found)))
 
 
+def command_and_variables(details: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
+    """Return the command line and environment of an inspected container, with the defaults of its image."""
+    variables = dict(each.partition("=")[::2] for each in details["Config"].get("Env") or ())
+    return " ".join((details["Path"], *(details["Args"] or ()))), variables
+
+
 def _real_path(client: docker.APIClient, name: str, host_root: Path) -> str:
-    """Return the folder with the files of a volume or folder, without symlinks; the name of a volume that has none."""
+    return without_symlinks(folder_of(client, name), host_root)
+
+
+def folder_of(client: docker.APIClient, name: str) -> str:
+    """Return the folder with the files of a volume or folder; the name of a volume that has none."""
     if not is_folder(name):
         with suppress(docker.errors.NotFound):
             volume = client.inspect_volume(name)
             options = volume.get("Options") or {}
             name = options.get("device", name) if "bind" in options.get("o", "") else volume["Mountpoint"] or name
+    return name
+
+
+def without_symlinks(name: str, host_root: Path) -> str:
+    """Return the real path of a host's folder, or the name of a volume. This hangs on a dead network share."""
     if not is_folder(name):
         return name
     return os.path.realpath(name) if host_root == Path("/") else str(on_host(name, host_root))

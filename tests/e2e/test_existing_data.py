@@ -241,6 +241,36 @@ def test_no_second_server_starts_through_an_enclosing_mount(cluster: Cluster, co
         cluster.node("h1", "stack", "rm", "two", "--yes", check=False)
 
 
+SECOND_SERVERS = {
+    "symlink": f"image: {IMAGE}, volumes: ['/var/lib/to-real:/var/lib/postgresql/data']",
+    "bound": f"image: {IMAGE}, volumes: ['bound:/var/lib/postgresql/data']",
+    "sidekick": f"image: {IMAGE}, volumes_from: [a]",
+    "derived": "image: derived, volumes: ['/var/lib/real:/pg']",
+}
+
+
+@pytest.mark.parametrize("name", SECOND_SERVERS)
+def test_no_second_server_starts_where_only_the_host_can_tell(cluster: Cluster, name: str) -> None:
+    changes = "-c 'ENV PG_MAJOR=17 PGDATA=/pg' -c 'CMD p=postgres; exec docker-entrypoint.sh $p'"
+    shell(cluster, "h2", f"docker create --name base {IMAGE}; docker commit {changes} base derived; docker rm -v base")
+    shell(cluster, "h2", "mkdir -p /var/lib/real; ln -sfn real /var/lib/to-real")
+    common = "environment: {POSTGRES_PASSWORD: a}"
+    file = f"""
+        services:
+          a: {{image: {IMAGE}, volumes: ['/var/lib/real:/var/lib/postgresql/data'], {common}}}
+          b: {{{SECOND_SERVERS[name]}, {common}}}
+        volumes: {{bound: {{driver_opts: {{type: none, o: bind, device: /var/lib/real}}}}}}
+    """
+    write_project(cluster, name, file)
+    try:
+        result = shell(cluster, "h2", f"cd /run/{name}; node compose up -d --here", check=False)
+        assert (result.returncode, "a second server corrupts" in result.stderr) == (1, True), result.stderr
+        assert len(shell(cluster, "h2", f"docker ps -q --filter name={name}_").stdout.split()) == 1
+    finally:
+        cluster.node("h1", "stack", "rm", name, "--yes", check=False)
+        shell(cluster, "h2", "rm -rf /var/lib/real")
+
+
 def test_second_server_is_held_back_whatever_the_images_and_commands_of_both_are_called(cluster: Cluster) -> None:
     options = "-e POSTGRES_HOST_AUTH_METHOD=trust -e PGUSER=postgres"
     script = "export PGDATA=/pg/data; exec docker-entrypoint.sh postgres"

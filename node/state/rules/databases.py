@@ -42,7 +42,7 @@ _OTHER_FOLDERS = re.compile(
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r""" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])["']?(/[^\s;&|"']*)""")
 _SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
-_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|exec|while|until|do|if|then|else) ")
+_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|(?:tini|dumb-init) --|python3|exec|while|until|do|if|then|else) ")
 _NESTED = re.compile(r"(?:\$\(|`| -exec(?:dir)? )\s*([^\s)`]*)")
 """Finds the programs of command substitutions, and those that `find` runs."""
 _CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")

@@ -83,7 +83,7 @@ class FakeClient:
         return {"Id": "c" * 64}
 
     def inspect_container(self, external_id: str) -> dict[str, Any]:
-        return {"HostConfig": {}, "Mounts": []}
+        return {"Config": {}, "HostConfig": {}, "Mounts": []}
 
     def events(self, *, decode: bool, filters: dict[str, str]) -> "FakeStream":
         return FakeStream(self.event_streams.pop(0) if self.event_streams else None)
