@@ -180,7 +180,7 @@ class Run:
                 self.why_refused = str(errors.exceptions[0])
             finally:
                 self.wires.ports.pop(node, None)
-        self._disk.close()
+                self._disk.close()
         self.ended.set()
 
     async def end(self) -> None:
