@@ -62,6 +62,11 @@ def has_ended(row: Container) -> bool:
     return is_final and not should_restart(row, seen.exit_code, seen.starts)
 
 
+def is_wanted(row: Container) -> bool:
+    """Whether a container is meant to run now: it is neither stopped nor removed, and has not ended for good."""
+    return row.desired == "running" and row.removed is None and not has_ended(row)
+
+
 def is_finished_job(row: Container) -> bool:
     """Whether a container is a job that has exited for good or that a user has stopped: it no longer needs its host."""
     if not is_job(row) or row.desired == "removed":

@@ -13,13 +13,12 @@ from typing import NamedTuple
 from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
 from node.ports import EngineContainer
-from node.state.jobs import ONE_OFF_LABEL, has_ended
+from node.state.jobs import ONE_OFF_LABEL, is_wanted
 from node.state.resources.volumes import (
     DATA_ROOTS,
     is_folder,
     is_on_network,
     is_within,
-    may_lose_data,
     shared_folders,
     sources_of,
 )
@@ -32,7 +31,7 @@ from node.state.rules.databases import (
     runs_server,
     server_in,
 )
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, contested_volume, written_sources
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, accepts_writers, contested_volume, written_sources
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
@@ -79,7 +78,7 @@ class Twins:
 
     def holds_back(self, row: Container) -> TwinWait | None:
         """Return why a container must not start yet, or None if it may."""
-        if row.uuid in self._running or not _is_wanted(row):
+        if row.uuid in self._running or not is_wanted(row):
             return None
         wait = None
         for other in self._neighbours(row):
@@ -105,8 +104,8 @@ class Twins:
         prefixes = tuple("/" if is_folder(name) else name for name in written)  # Folders can contain each other.
         if written:
             prefixes = (*prefixes, *_ROOT_PREFIXES) if DATA_ROOTS.isdisjoint(written) else ("",)
-        others = self._state.containers.values() if prefixes and not _accepts_writers(row.launch) else ()
-        return (each for each in others if _may_share(row, each, prefixes) and not _accepts_writers(each.launch))
+        others = self._state.containers.values() if prefixes and not accepts_writers(row.launch) else ()
+        return (each for each in others if _may_share(row, each, prefixes) and not accepts_writers(each.launch))
 
     def _common_data(self, row: Container, other: Container) -> str | None:
         """Return a volume or folder that both containers write, if one writes to all that the other does."""
@@ -175,7 +174,7 @@ class Twins:
         if host is None or _has_yielded(other):
             return False
         last_heard = self._now if host.up else host.since or 0
-        return _is_wanted(other) or last_heard < (other.since or 0) + REPORT_DELAY_MS
+        return is_wanted(other) or last_heard < (other.since or 0) + REPORT_DELAY_MS
 
     def _exclusive_data(self, row: Container) -> dict[object, str]:
         """Return location → name for the data that a container writes; empty if its service has several writers."""
@@ -205,7 +204,7 @@ class Twins:
         service = self._state.services.get(other.service_id or 0)
         is_replaced = row.seen.awaits_twin and service is not None and service.state in ("upgrading", "rolling-back")
         is_first = (other.seen.awaits_twin, other.id) < (row.seen.awaits_twin, row.id)
-        return is_first and (is_replaced or _is_wanted(other))
+        return is_first and (is_replaced or is_wanted(other))
 
 
 def _describe_conflict(row: Container, other: Container, name: str) -> str:
@@ -222,14 +221,6 @@ def _describe_conflict(row: Container, other: Container, name: str) -> str:
 def _has_yielded(row: Container) -> bool:
     """Whether a container has reported that it waits. During a cluster's upgrade from 0.4, only its message says so."""
     return row.seen.awaits_twin or (row.seen.step_failed and _SAME_PROGRAM in (row.seen.message or ""))
-
-
-def _accepts_writers(launch: LaunchConfig) -> bool:
-    return may_lose_data(launch) or launch.labels.get(VOLUMES_LABEL) == SHARED
-
-
-def _is_wanted(row: Container) -> bool:
-    return row.desired == "running" and row.removed is None and not has_ended(row)
 
 
 def _may_share(row: Container, other: Container, prefixes: tuple[str, ...]) -> bool:

@@ -31,7 +31,7 @@ PER_HOST = "per-host"
 SHARED = "shared"
 """The containers may write to the same data at the same time."""
 _ADVICE = (
-    f"if the program supports that, upgrade the service with the label {VOLUMES_LABEL}={SHARED};"
+    f"if the program supports that, upgrade the service with the label {VOLUMES_LABEL}={SHARED}, on sidekicks too;"
     f" with {VOLUMES_LABEL}={PER_HOST} each container gets its own host, and its own data if that is local"
 )
 
@@ -66,6 +66,11 @@ def written_sources(launch: LaunchConfig) -> tuple[str, ...]:
     return tuple(name for name in names if name in roots or not (is_folder(name) and is_system_path(name)))
 
 
+def accepts_writers(launch: LaunchConfig) -> bool:
+    """Whether a container's labels permit other containers to write to its data."""
+    return may_lose_data(launch) or launch.labels.get(VOLUMES_LABEL) == SHARED
+
+
 def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
     if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
@@ -91,16 +96,15 @@ def with_slot_of(state: State, host: Host, row: Container) -> Host:
 def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, stack: str) -> str | None:
     """Return a volume or folder to which several containers of `service` would write, or None if there is none.
 
-    The result is also None if the service permits several writers with the label `corral.volumes=shared`. `shared`
-    lists the folders that have the same files on all hosts. `stack` is the name of the service's stack.
+    The label `corral.volumes=shared` exempts only the launch config that has it: a backup sidekick does not speak for
+    its database. `shared` lists the folders that have the same files on all hosts. `stack` is the stack's name.
     """
     launches = launches_of(service.launch, service.sidekicks)
-    labels = {each.labels.get(VOLUMES_LABEL) for each in launches}
-    if service.scale <= 1 or is_global(service.launch.labels) or SHARED in labels:
+    if service.scale <= 1 or is_global(service.launch.labels):
         return None
     is_pinned = any(each.requested_host_id is not None for each in launches)
     spreads = not is_pinned and has_data_per_host(launches, f"{stack}/{service.name}")
-    for launch in (each for each in launches if not may_lose_data(each)):
+    for launch in (each for each in launches if not accepts_writers(each)):
         local = (*local_data(launch), *DATA_ROOTS)
         exempt = {name for name in local if not is_within(name, shared)} if spreads else set()
         exempt |= launch.shared_volumes
@@ -133,7 +137,8 @@ def check_single_writer(
     danger = f"{scale} containers of {service.name} would write to"
     if name := contested_volume(replace(service, scale=scale), shared, stack=stack):
         raise RefusedError("InvalidOption", f"{danger} {name}, which corrupts a database: {_ADVICE}", field)
-    if service.upgrade is not None and service.launch.labels.get(VOLUMES_LABEL) != SHARED:
+    writers = (service.launch, *(each.launch for each in service.sidekicks if each.launch.data_volumes))
+    if service.upgrade is not None and not all(each.labels.get(VOLUMES_LABEL) == SHARED for each in writers):
         launch, sidekicks = service.upgrade.previous, service.upgrade.previous_sidekicks
         previous = replace(service, scale=scale, launch=launch, sidekicks=sidekicks)
         if name := contested_volume(previous, shared, stack=stack):

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from node import commands as c
-from node.model import LaunchConfig, Refused, Sidekick, State, VolumeOptions
+from node.model import LaunchConfig, Refused, RefusedError, Sidekick, State, VolumeOptions
 from node.state import apply
-from node.state.rules.single_writer import VOLUMES_LABEL, exclusive_volumes, shared_volume_warning
+from node.state.rules.single_writer import VOLUMES_LABEL, check_single_writer, exclusive_volumes, shared_volume_warning
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import live
 from tests.node.plan.leader.services.test_recovery import settled
@@ -142,3 +142,11 @@ def test_system_folder_that_contains_data_gets_one_writer_per_host(folder: str) 
 @pytest.mark.parametrize(("socket", "expected"), [("other", ("/", "db")), ("docker", ("db",))])
 def test_agent_that_manages_docker_waits_only_for_its_own_data(socket: str, expected: tuple[str, ...]) -> None:
     assert exclusive_volumes(launch(data_volumes=("/:/host", "db:/data", f"/run/{socket}.sock:/s"))) == expected
+
+
+def test_label_of_a_backup_container_does_not_permit_a_second_database_in_its_unit() -> None:
+    server, backup = launch(data_volumes=DATA), launch(data_volumes=DATA, labels={VOLUMES_LABEL: "shared"})
+    for primary, sidekick in ((server, backup), (backup, server)):
+        state = database(launch=primary, sidekicks=(Sidekick(name="other", launch=sidekick),))
+        with pytest.raises(RefusedError, match="on sidekicks too"):
+            check_single_writer(state.services[1], 2, (), stack="shop")
