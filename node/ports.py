@@ -494,6 +494,12 @@ class Engine(Protocol):
         A database server also counts if its data directory lies within that data, under any path.
         """
 
+    async def find_second_servers(self) -> Sequence[Sequence[str]]:
+        """Return the Docker names of containers whose database servers run on one data directory, in groups.
+
+        Each group has at least one of the cluster's containers.
+        """
+
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the bytes in each local volume, by name; this reads all their folders, and may take minutes."""
 

@@ -39,6 +39,7 @@ from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.self_upgrade.upgrader import Upgrader
 from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.consensus.leader_loop import LeaderLoop
+from node.host.database_watch import DatabaseWatch
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -124,6 +125,7 @@ class Node:
             base.fence.part,
             host.agent.part,
             EngineHealth(me, consensus, engine, host.agent, host.has_lost_rules).part,
+            DatabaseWatch(engine).part,
             DiskWatch(me, consensus, engine).part,
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
             Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng, host.streams.open).part,

@@ -40,7 +40,7 @@ from node.engine.project_mounts import Inspected, PayloadMissingError, ProjectMo
 from node.engine.pulled import PulledImages
 from node.engine.raw import connect_port, connect_raw, get_raw
 from node.engine.restarts import RestartDetector
-from node.engine.second_servers import SecondServerGuard
+from node.engine.second_servers import SecondServerGuard, find_second_servers
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import DockerStreams
@@ -418,6 +418,10 @@ class DockerEngine:
     async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
         """Compare `names` with the mounts of the running containers."""
         return await self._call(lambda client: find_foreign_writer(client, self._cluster_id, names, self._host_root))
+
+    async def find_second_servers(self) -> Sequence[Sequence[str]]:
+        """Compare the working directories of the servers' processes."""
+        return await self._call(lambda client: find_second_servers(client, self._cluster_id))
 
     async def measure_volumes(self) -> Mapping[str, int]:
         """Return the sizes that `docker system df` shows."""

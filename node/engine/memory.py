@@ -115,6 +115,8 @@ class MemoryEngine:
     """The paths that `find_image_volumes` reports, by image. Containers get no volumes from them."""
     compose_containers: list[ComposeContainer] = field(default_factory=list)
     """The foreign containers."""
+    second_servers: Sequence[Sequence[str]] = ()
+    """The result of `find_second_servers`, since this engine has no processes."""
     volume_makers: dict[str, str] = field(default_factory=dict)
     """The uuid of the move between hosts that created a volume, by volume name."""
     local_images: MemoryImages = field(init=False)
@@ -338,6 +340,9 @@ class MemoryEngine:
     async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
         running = (each for each in self.compose_containers if each.is_running)
         return next((ForeignWriter(each.name, name) for each in running for name in names if name in each.data), None)
+
+    async def find_second_servers(self) -> Sequence[Sequence[str]]:
+        return self.second_servers
 
     async def measure_volumes(self) -> Mapping[str, int]:
         await self._reach()

@@ -1,14 +1,18 @@
-"""Refuses to start a second database server on the data of one of the cluster's containers.
+"""Refuses to start a second database server on the data of one of the cluster's containers, and finds those that run.
 
 The planner (node.plan.host.twins) orders such starts by what the state knows. This is the check for what only the host
 knows: symlinks, volumes bound to folders, `volumes_from`, an image's own settings, and what a script has started.
+
+The mounts of running containers are read from the kernel's tables, so a dead network share blocks no other database.
 """
 
-from collections.abc import AsyncIterator, Collection
+import os
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 import docker
@@ -16,13 +20,14 @@ import docker.errors
 import trio
 
 from node.engine.foreign_containers import command_and_variables, folder_of, without_symlinks
-from node.engine.listed_containers import writable_mounts
-from node.engine.processes import find_processes
+from node.engine.image_identity import inspect_image
+from node.engine.listed_containers import name_of, writable_mounts
+from node.engine.processes import MountTable, find_processes
 from node.engine.streaming import ClientCall
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError
 from node.state.resources.neighbours import SERVICE_LABELS
-from node.state.resources.volumes import MOVE_LABEL, is_within
+from node.state.resources.volumes import DATA_ROOTS, MOVE_LABEL, is_within
 from node.state.rules.databases import (
     SERVER_PROGRAMS,
     database_kind,
@@ -33,50 +38,91 @@ from node.state.rules.databases import (
 )
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 
-RESOLVE_TIMEOUT = 3.0
-"""Seconds after which a path is compared as it is written, so that a dead network share blocks no other database."""
+RESOLVE_TIMEOUT = 10.0
+"""Seconds after which a start is refused if the real path of one of the container's mounts is still unknown."""
 
 
-class _Writer(NamedTuple):
+class Writer(NamedTuple):
     """A container with writable mounts that does not permit other writers."""
 
-    external_id: str
-    is_running: bool
     name: str
     service: str
     """Its `stack/service`, with the name of a sidekick; its id if it is standalone."""
+    pid: int
+    """Its main process; 0 unless it runs."""
     kind: str | None
     """The kind of database server that it may run."""
-    command: str
-    variables: dict[str, str]
-    mounts: dict[str, str]
+    data: frozenset[tuple[str, str]]
+    """That server's data directories, each as a volume or folder and the path within it."""
+    mounts: Mapping[str, str]
+    """The volume or folder of each writable mount, by its path in the container."""
+
+
+class DataAccess(NamedTuple):
+    """The files that a container uses. Each entry is a volume or folder, and a path on the host or a location.
+
+    See `MountTable.locate` for locations. Paths are kept for runtimes such as gVisor, whose mounts the kernel lacks.
+    """
+
+    container: Writer
+    writable: set[tuple[str, str]]
+    data: set[tuple[str, str]]
+    """The data directories of its server."""
+
+    @classmethod
+    def of(
+        cls, writer: Writer, folders: Mapping[str, str], paths: Mapping[str, str], table: MountTable
+    ) -> "DataAccess":
+        """Locate a container's volumes and folders; `folders` has their paths on the host, `paths` those in `table`."""
+        writable = {(name, each) for name in folders for each in (folders[name], *table.locate_tree(paths[name]))}
+        data = {
+            (name, each)
+            for name, rest in writer.data
+            for each in (folders[name].rstrip("/") + rest, table.locate(paths[name].rstrip("/") + rest))
+            if each
+        }
+        return cls(writer, writable, data)
+
+
+def find_conflict(new: DataAccess, other: DataAccess) -> str | None:
+    """Return the volume or folder of `new` through which one of two containers can write to the other's data.
+
+    Replicas that list the same source are subject to node.state.rules.single_writer instead.
+    """
+    names = {name for name, tree in new.writable for _, directory in other.data if is_within(directory, [tree])}
+    names |= {name for name, directory in new.data for _, tree in other.writable if is_within(directory, [tree])}
+    if new.container.service == other.container.service:
+        names -= set(other.container.mounts.values())
+    return min(names, default=None)
 
 
 class SecondServerGuard:
     """Checks each start of a container on one host. `host_root` is where this process sees the host's files."""
 
     def __init__(self, call: ClientCall, cluster_id: str, host_root: Path) -> None:
-        self._call, self._cluster_id, self._host_root = call, cluster_id, host_root
-        self._starting: list[_Writer] = []
+        self._call, self._cluster_id = call, cluster_id
+        self._resolver = PathResolver(host_root)
+        self._starting: list[DataAccess] = []
         self._unconfirmed: set[str] = set()
         """Ids of containers whose start has failed or was abandoned, and that Docker may still be starting."""
-        self._resolvers = WeakValueDictionary[str, trio.CapacityLimiter]()
-        """One thread for each folder, so that a hanging one delays no other."""
 
     @asynccontextmanager
     async def starting(self, external_id: str) -> AsyncIterator[None]:
         """Enclose the start of a container; of concurrent starts, the earlier ones count as running.
 
-        Raises EngineError if the container may run a database server, and can write to another one's data directory.
+        Raises EngineError if this container and another may run the same kind of database server, and one can write
+        to the other's data directory. Also raises it if the paths of such a container cannot be resolved.
         """
-        new = await self._call(lambda client: _inspect(client, external_id))
-        if new is None or new.kind is None or new.is_running:
+        writer = await self._call(lambda client: _inspect(client, external_id))
+        if writer is None or writer.kind is None or writer.pid:
             yield
             return
-        earlier = list(self._starting)
+        new = await self._resolver.resolve(writer, await self._call(partial(_folders_of, writer=writer)))
+        earlier = [each for each in self._starting if each.container.kind == writer.kind]
         self._starting.append(new)
         try:
-            await self._check(new, earlier)
+            await self._wait_for_unconfirmed()
+            await self._call(lambda client: self._check(client, new, earlier))
             yield
         except BaseException:
             self._unconfirmed.add(external_id)
@@ -84,72 +130,138 @@ class SecondServerGuard:
         finally:
             self._starting.remove(new)
 
-    async def _check(self, new: _Writer, starting: Collection[_Writer]) -> None:
+    async def _wait_for_unconfirmed(self) -> None:
         for external_id in list(self._unconfirmed):
             await self._call(partial(_inspect, external_id=external_id))  # Docker answers when the start has ended.
             self._unconfirmed.discard(external_id)
-        servers = await self._call(lambda client: self._find_servers(client, new, starting))
-        sources = {*new.mounts.values(), *(source for _, source, _ in servers)} if servers else ()
-        paths = {each: await self._resolve(each) for each in sources}
-        for server, source, rest in servers:
-            directory = paths[source].rstrip("/") + rest
-            if name := next((each for each in new.mounts.values() if is_within(directory, [paths[each]])), None):
+
+    def _check(self, client: docker.APIClient, new: DataAccess, starting: Collection[DataAccess]) -> None:
+        for access in (*starting, *self._find_running(client, new.container.kind)):
+            if name := find_conflict(new, access):
+                other = access.container
                 raise EngineError(
                     "failed",
-                    f"{server} may be serving the data in {name}, and a second server corrupts a database: stop or"
+                    f"{other.name} may be serving the data in {name}, and a second server corrupts a database: stop or"
                     " remove one of the two, or use another volume; if one only reads, list the volume with `:ro`;"
                     f" the label {VOLUMES_LABEL}={SHARED} permits both",
                 )
 
-    def _find_servers(
-        self, client: docker.APIClient, new: _Writer, starting: Collection[_Writer]
-    ) -> set[tuple[str, str, str]]:
-        """Return (container, volume or folder, path within it) for the data directories of servers of the same kind.
-
-        Replicas of `new` are subject to node.state.rules.single_writer instead.
-        """
-        running = client.containers(filters={"label": f"{CLUSTER_LABEL}={self._cluster_id}"})
-        processes = [each for each in find_processes(SERVER_PROGRAMS) if database_kind(each.program) == new.kind]
-        servers: set[tuple[str, str, str]] = set()
-        for other in (*starting, *(_inspect(client, row["Id"]) for row in running if writable_mounts(row))):
-            if other is None or other.service == new.service or "--sentinel" in other.command:
+    def _find_running(self, client: docker.APIClient, kind: str | None) -> list[DataAccess]:
+        """Return the cluster's running containers that run a server of this kind, or may start one."""
+        rows = client.containers(filters={"label": f"{CLUSTER_LABEL}={self._cluster_id}"})
+        servers = [each for each in find_processes(SERVER_PROGRAMS) if database_kind(each.program) == kind]
+        running = []
+        for row in filter(writable_mounts, rows):
+            if (other := _inspect(client, row["Id"])) is None:
                 continue
-            own = [each for each in processes if each.external_id == other.external_id]
-            found = [locate_in_mounts(each.working_directory, other.mounts) for each in own]
-            if new.kind and other.kind == new.kind:
-                found.append(find_data_directory(new.kind, other.command, other.variables, other.mounts))
-            servers.update((other.name, *each) for each in found if each)
-        return servers
+            directories = {each.working_directory for each in servers if each.external_id == row["Id"]}
+            in_use = frozenset(filter(None, (locate_in_mounts(each, other.mounts) for each in directories)))
+            if in_use or other.kind == kind:
+                folders, table = _folders_of(client, other), MountTable.of_process(other.pid)
+                targets = {name: target for target, name in other.mounts.items()}
+                running.append(DataAccess.of(other._replace(data=other.data | in_use), folders, targets, table))
+        return running
 
-    async def _resolve(self, source: str) -> str:
-        folder: str = await self._call(lambda client: folder_of(client, source))
-        limiter = self._resolvers.setdefault(folder, trio.CapacityLimiter(1))
+
+class PathResolver:
+    """Locates the mounts of containers that do not run yet. `real_path` may hang, as on a dead network share."""
+
+    def __init__(self, host_root: Path, real_path: Callable[[str, Path], str] = without_symlinks) -> None:
+        self._host_root, self._real_path = host_root, real_path
+        self._threads = WeakValueDictionary[str, trio.CapacityLimiter]()
+        """One thread for each folder, so that a hanging one delays no other."""
+
+    async def resolve(self, writer: Writer, folders: Mapping[str, str]) -> DataAccess:
+        """Locate the `folders` of a container's mounts. Raises EngineError if one takes RESOLVE_TIMEOUT."""
+        paths = {name: await self._resolve_folder(each) for name, each in folders.items()}
+        # In Corral's image, the host's files are at /proc/PID/root, and that process has the host's mounts.
+        pid = os.getpid() if self._host_root == Path("/") else int(self._host_root.parent.name)
+        return await trio.to_thread.run_sync(lambda: DataAccess.of(writer, folders, paths, MountTable.of_process(pid)))
+
+    async def _resolve_folder(self, folder: str) -> str:
+        limiter = self._threads.setdefault(folder, trio.CapacityLimiter(1))
         with trio.move_on_after(RESOLVE_TIMEOUT):
-            return await trio.to_thread.run_sync(
-                without_symlinks, folder, self._host_root, limiter=limiter, abandon_on_cancel=True
+            path = await trio.to_thread.run_sync(
+                self._real_path, folder, self._host_root, limiter=limiter, abandon_on_cancel=True
             )
-        return folder
+            return path.removeprefix(str(self._host_root).rstrip("/")) or "/"
+        raise EngineError("failed", f"the file system of {folder} does not answer: check that disk or network share")
 
 
-def _inspect(client: docker.APIClient, external_id: str) -> _Writer | None:
+def find_second_servers(client: docker.APIClient, cluster_id: str) -> list[list[str]]:
+    """Return the names of the containers whose servers have the same working directory, for each such directory.
+
+    At least one of each group is the cluster's. PostgreSQL and Redis, which take no file lock, work in their data
+    directory. The label `corral.volumes=shared` excuses all servers but PostgreSQL, which can never share that.
+    """
+    users = defaultdict[tuple[str | None, str], dict[str, str]](dict)
+    for server in find_processes(SERVER_PROGRAMS):
+        if location := MountTable.of_process(server.pid).locate(server.working_directory):
+            users[database_kind(server.program), location][server.external_id] = server.working_directory
+    contested = [(kind, directories) for (kind, _), directories in users.items() if len(directories) > 1]
+    rows = client.containers() if contested else []
+    groups = (
+        [row for row in rows if row["Id"] in directories and _needs_sole_use(row, kind, directories[row["Id"]])]
+        for kind, directories in contested
+    )
+    return sorted(
+        sorted(map(name_of, group))
+        for group in groups
+        if len(group) > 1 and any((row.get("Labels") or {}).get(CLUSTER_LABEL) == cluster_id for row in group)
+    )
+
+
+def _needs_sole_use(row: Mapping[str, Any], kind: str | None, directory: str) -> bool:
+    is_excused = kind != "postgres" and _accepts_writers(row.get("Labels") or {}, row.get("Command") or "")
+    return not is_excused and locate_in_mounts(directory, writable_mounts(row)) is not None
+
+
+def _accepts_writers(labels: Mapping[str, str], command: str) -> bool:
+    return labels.get(VOLUMES_LABEL) == SHARED or labels.get(MOVE_LABEL) == "always" or "--sentinel" in command
+
+
+def _folders_of(client: docker.APIClient, writer: Writer) -> dict[str, str]:
+    return {name: folder_of(client, name) for name in writer.mounts.values()}
+
+
+def _inspect(client: docker.APIClient, external_id: str) -> Writer | None:
     """Return None for a container that is gone, has no writable mount, or accepts other writers."""
     try:
         details = client.inspect_container(external_id)
     except docker.errors.NotFound:
         return None
     labels, mounts = details["Config"].get("Labels") or {}, writable_mounts(details)
-    if not mounts or labels.get(VOLUMES_LABEL) == SHARED or labels.get(MOVE_LABEL) == "always":
+    if any(each.get("Source", "").endswith("/docker.sock") for each in details.get("Mounts") or ()):
+        # An agent that manages the host; see node.state.rules.single_writer.written_sources.
+        mounts = {target: name for target, name in mounts.items() if name not in DATA_ROOTS}
+    if not mounts:
         return None
     command, variables = command_and_variables(details)
-    # Images that derive from PostgreSQL's have any name, but inherit these variables.
-    of_image = "postgres" if {"PG_MAJOR", "PGDATA"} <= variables.keys() else database_kind(details["Config"]["Image"])
-    return _Writer(
-        external_id=details["Id"],
-        is_running=details["State"]["Running"],
+    if _accepts_writers(labels, command):
+        return None
+    kind = (server_in(command) or _kind_of_image(client, details)) if may_run_server(command) else None
+    data = find_data_directory(kind, command, variables, mounts) if kind else None
+    return Writer(
         name=labels.get("io.rancher.container.name") or details["Name"].lstrip("/"),
         service=labels.get(SERVICE_LABELS[0], details["Id"]),
-        kind=(server_in(command) or of_image) if may_run_server(command) else None,
-        command=command,
-        variables=variables,
+        pid=details["State"]["Pid"],
+        kind=kind,
+        data=frozenset([data] if data else []),
         mounts=mounts,
     )
+
+
+def _kind_of_image(client: docker.APIClient, details: Mapping[str, Any]) -> str | None:
+    """Return the kind of database in a container's image. Those that derive from PostgreSQL's inherit PGDATA.
+
+    The container's own PGDATA proves nothing, since applications often share an `env_file` with their database.
+    """
+    if (kind := database_kind(details["Config"]["Image"])) or not _has_variable(details, "PGDATA"):
+        return kind
+    image = inspect_image(client, details["Image"])  # The containerd store forgets an image that is rebuilt.
+    is_derived = _has_variable(details, "PG_MAJOR") if image is None else _has_variable(image, "PGDATA")
+    return "postgres" if is_derived else None
+
+
+def _has_variable(details: Mapping[str, Any], name: str) -> bool:
+    return any(each.startswith(f"{name}=") for each in (details.get("Config") or {}).get("Env") or ())

@@ -251,7 +251,7 @@ SECOND_SERVERS = {
 
 @pytest.mark.parametrize("name", SECOND_SERVERS)
 def test_no_second_server_starts_where_only_the_host_can_tell(cluster: Cluster, name: str) -> None:
-    changes = "-c 'ENV PG_MAJOR=17 PGDATA=/pg' -c 'CMD p=postgres; exec docker-entrypoint.sh $p'"
+    changes = "-c 'ENV PGDATA=/pg' -c 'CMD p=postgres; exec docker-entrypoint.sh $p'"
     shell(cluster, "h2", f"docker create --name base {IMAGE}; docker commit {changes} base derived; docker rm -v base")
     shell(cluster, "h2", "mkdir -p /var/lib/real; ln -sfn real /var/lib/to-real")
     common = "environment: {POSTGRES_PASSWORD: a}"
@@ -269,6 +269,36 @@ def test_no_second_server_starts_where_only_the_host_can_tell(cluster: Cluster, 
     finally:
         cluster.node("h1", "stack", "rm", name, "--yes", check=False)
         shell(cluster, "h2", "rm -rf /var/lib/real")
+
+
+def test_server_waits_for_a_script_that_reaches_its_data_through_a_bind_mount_of_the_host(cluster: Cluster) -> None:
+    shell(cluster, "h2", "cd /var/lib; mkdir -p 'early/p g' alias; mount --bind early alias")
+    create = "node service create --create-stack -e POSTGRES_PASSWORD=a"
+    try:
+        shell(cluster, "h2", f"{create} early/script {IMAGE} -v /var/lib/alias:/all -- nice sleep 600")
+        mount = "'/var/lib/early/p g:/var/lib/postgresql/data'"
+        result = shell(cluster, "h2", f"{create} early/db {IMAGE} -v {mount} --wait-timeout 15", check=False)
+        assert (result.returncode != 0, "early_script_1 may be serving" in result.stderr) == (True, True), result.stderr
+    finally:
+        cluster.node("h1", "stack", "rm", "early", "--yes", check=False)
+        shell(cluster, "h2", "umount -l /var/lib/alias")
+
+
+def test_second_server_that_docker_starts_is_a_problem_until_it_stops(cluster: Cluster) -> None:
+    def problems() -> str:
+        return shell(cluster, "h1", "node problems", check=False).stdout
+
+    write_project(cluster, "habit", COMPOSE_FILE)
+    try:
+        shell(cluster, "h2", "cd /run/habit; node compose up -d --here")
+        shell(cluster, "h2", f"docker run -d --name apart -e POSTGRES_PASSWORD=a {IMAGE}")
+        shell(cluster, "h2", f"docker run -d --name old -v habit_data:/pg -e PGDATA=/pg {IMAGE}")
+        eventually(lambda: "backup: old and r-habit_db_1\n" in problems(), "the alarm names both servers", timeout=60)
+        shell(cluster, "h2", "docker rm -fv old")
+        eventually(lambda: "TWO DATABASE SERVERS" not in problems(), "the alarm ends", timeout=60)
+    finally:
+        cluster.node("h1", "stack", "rm", "habit", "--yes", check=False)
+        shell(cluster, "h2", "docker rm -fv old apart", check=False)
 
 
 def test_second_server_is_held_back_whatever_the_images_and_commands_of_both_are_called(cluster: Cluster) -> None:

@@ -66,6 +66,7 @@ from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
 from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
+from node.host.database_watch import DatabaseWatch
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
@@ -316,6 +317,17 @@ async def cluster_hears_of_a_full_disk(folder: Path) -> None:
         async with supervised("disk watch", watch.run):
             engine.space = DiskSpace(total_bytes=100, free_bytes=0)
             await until(lambda: [host.disk_is_full for host in consensus.state.hosts.values()] == [True], seconds=60)
+
+
+async def second_server_raises_an_alarm(folder: Path) -> None:
+    fault, engine = Fault(), MemoryEngine(now_ms)
+    watch = DatabaseWatch(fault.within(engine, "find_second_servers"))
+    async with supervised("database watch", watch.run):
+        await strike(fault)
+        engine.second_servers = [["old", "r-shop_db_1"]]
+        await until(lambda: "old and r-shop_db_1" in "".join(watch.part.alarms()), seconds=60)
+        engine.second_servers = ()
+        await until(lambda: not watch.part.alarms(), seconds=60)
 
 
 async def usage_is_kept(folder: Path) -> None:
@@ -913,6 +925,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "agent": agent_does_again_what_was_cut_off,
     "engine health": cluster_hears_of_an_engine_that_is_down,
     "problem reporter": cluster_hears_of_an_alarm,
+    "database watch": second_server_raises_an_alarm,
     "disk watch": cluster_hears_of_a_full_disk,
     "tunnel health": cluster_hears_of_a_tunnel_that_is_down,
     "health checks": health_of_containers_is_told,

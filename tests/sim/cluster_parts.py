@@ -189,6 +189,9 @@ class SimEngine:
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         return await self.memory.list_compose_containers()
 
+    async def find_second_servers(self) -> Sequence[Sequence[str]]:
+        return await self.memory.find_second_servers()
+
     async def find_foreign_writer(self, names: Collection[str]) -> ForeignWriter | None:
         return await self.memory.find_foreign_writer(names)
 
