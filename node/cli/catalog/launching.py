@@ -15,6 +15,7 @@ from node.cli.errors import CliError, Interrupted
 from node.cli.output import clean
 from node.cli.releasing import follow_release
 from node.cli.session import ApiSession
+from node.cli.shared_data import warn_of_shared_data
 from node.cli.waiting import outcome_verb
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
 
@@ -107,6 +108,7 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
         if row or not _is_refusal(error):
             _rescue_passwords(launch)
         raise
+    warn_of_shared_data(session, [row["name"]])
     _print_result(launch, row, outcome_verb(session, "started" if launch.stack_id is None else "upgraded"))
 
 

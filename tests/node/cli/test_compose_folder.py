@@ -227,6 +227,24 @@ def test_new_replicas_are_warned_of_unless_they_share_a_text_file(
     assert (done.code, (done.out + done.err).count("corrupts a database")) == (0, warnings)
 
 
+@pytest.mark.parametrize(("source", "content", "warnings"), [("./a", "text", 0), ("./a", "\0", 1), ("/srv/a", "", 1)])
+def test_two_services_are_warned_of_unless_they_share_a_text_file(
+    compose: Compose, source: str, content: str, warnings: int
+) -> None:
+    write("services:\n" + "".join(f"  {name}: {{image: {name}, volumes: ['{source}:/a']}}\n" for name in "ab"))
+    put({"a": content})
+    done = compose("up -d")
+    assert (done.code, done.err.count("can both write to")) == (0, warnings)
+
+
+def test_new_service_is_warned_of_only_the_data_that_it_shares_itself(typed: Typed) -> None:
+    def warns(name: str, volume: str) -> bool:
+        return "can both write to" in typed("service", "create", name, "a", "--create-stack", "-v", f"{volume}:/a").err
+
+    assert [warns("one/db", "db"), warns("two/db", "db"), warns("two/d", "other")] == [False, True, False]
+    assert "notice: one/db and two/db can both write to db" in typed("problems").out
+
+
 @pytest.mark.parametrize(("outer", "inner"), [("ro", "rw"), ("rw", "ro"), ("rw", "rw")])
 def test_folder_within_another_is_one_volume_for_both(compose: Compose, served: Served, outer: str, inner: str) -> None:
     write(

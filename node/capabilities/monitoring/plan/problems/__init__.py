@@ -12,7 +12,7 @@ from typing import get_args
 
 from msgspec.structs import replace
 
-from node.capabilities.monitoring.plan.problems import cluster, hosts, services
+from node.capabilities.monitoring.plan.problems import cluster, hosts, services, shared_data
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, abbreviate_names
 from node.model import State
 from node.state.confinement import is_accepted
@@ -51,6 +51,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         cluster.problems_of_receivers(state),
         cluster.problems_of_volume_backups(state, now),
         cluster.notices_of_unscheduled_data(state),
+        shared_data.notices_of_shared_data(state),
     ):
         if each is None:
             yield

@@ -29,6 +29,7 @@ services:
       OVERWRITEPROTOCOL: ${CORRAL_SCHEME}
       OVERWRITECLIURL: ${CORRAL_SCHEME}://${DOMAIN}
     volumes: ["files:/var/www/html"]
+    labels: {corral.volumes: shared}
     entrypoint: [/cron.sh]
     init: true
     depends_on:
