@@ -292,13 +292,13 @@ def test_second_server_that_docker_starts_is_a_problem_until_it_stops(cluster: C
     try:
         shell(cluster, "h2", "cd /run/habit; node compose up -d --here")
         shell(cluster, "h2", f"docker run -d --name apart -e POSTGRES_PASSWORD=a {IMAGE}")
-        shell(cluster, "h2", f"docker run -d --name old -v habit_data:/pg -e PGDATA=/pg {IMAGE}")
-        eventually(lambda: "backup: old and r-habit_db_1\n" in problems(), "the alarm names both servers", timeout=60)
-        shell(cluster, "h2", "docker rm -fv old")
+        shell(cluster, "h2", f"docker run -d --name manual -v habit_data:/pg -e PGDATA=/pg {IMAGE}")
+        eventually(lambda: "backup: manual and r-habit_db_1\n" in problems(), "the alarm names both", timeout=60)
+        shell(cluster, "h2", "docker rm -fv manual")
         eventually(lambda: "TWO DATABASE SERVERS" not in problems(), "the alarm ends", timeout=60)
     finally:
         cluster.node("h1", "stack", "rm", "habit", "--yes", check=False)
-        shell(cluster, "h2", "docker rm -fv old apart", check=False)
+        shell(cluster, "h2", "docker rm -fv manual apart", check=False)
 
 
 def test_second_server_is_held_back_whatever_the_images_and_commands_of_both_are_called(cluster: Cluster) -> None:
