@@ -5,6 +5,7 @@ Containers outlive a Docker that hangs or was killed, and with its option live-r
 
 import os
 import re
+import signal
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -103,6 +104,16 @@ def find_containers(external_ids: Collection[str], proc: Path = PROC) -> frozens
         except OSError:
             continue  # It has just ended.
     return frozenset(found)
+
+
+def abort_starting_execs(external_id: str, proc: Path = PROC) -> None:
+    """Kill the `runc exec` processes of a container. These exist only until their command has started."""
+    for process in _processes(proc):
+        with suppress(OSError):  # It has just ended.
+            if read_head(process, "comm").strip() in ("runc", "crun"):
+                words = read_head(process, "cmdline").split("\0")
+                if {"exec", "--detach", external_id}.issubset(words):
+                    os.kill(int(process.name), signal.SIGKILL)
 
 
 def _processes(proc: Path) -> Iterator[Path]:

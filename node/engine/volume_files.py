@@ -4,6 +4,7 @@ All methods block, and raise EngineError.
 """
 
 import os
+import threading
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
@@ -13,10 +14,14 @@ import docker
 import docker.errors
 
 from node.engine.client import DEFAULT_URL, open_docker
+from node.engine.processes import abort_starting_execs
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE, on_host
 from node.ports import EngineError, MountingContainer
 from node.state.resources.volumes import is_folder, overlap, read_mounts
+
+DEADLOCK_TIMEOUT = 1.0
+"""Seconds after which the inspection of a paused container is taken to wait for a frozen exec."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +75,24 @@ class DockerVolumeFiles:
         """Freeze the processes of a container."""
         with open_docker(self.url) as client:
             client.pause(external_id)
+            _is_paused(client, external_id)  # Ends a deadlock at once, since others inspect the container too.
 
     def unpause(self, external_id: str) -> None:
         """Unpause a container.  Does nothing if it is not paused or does not exist."""
         with open_docker(self.url) as client, suppress(docker.errors.NotFound):
-            if client.inspect_container(external_id)["State"]["Paused"]:
+            if _is_paused(client, external_id):
                 client.unpause(external_id)
+
+
+def _is_paused(client: docker.APIClient, external_id: str) -> bool:
+    """Return whether a container is paused, and end the deadlock that this may have caused.
+
+    A pause can freeze an exec, such as a health check, while it starts. Docker 20.10 holds a lock meanwhile, so an
+    inspection then hangs, and the unpause behind it. Such an exec is aborted, and fails like one that comes later.
+    """
+    timer = threading.Timer(DEADLOCK_TIMEOUT, abort_starting_execs, [external_id])
+    timer.start()
+    try:
+        return bool(client.inspect_container(external_id)["State"]["Paused"])
+    finally:
+        timer.cancel()

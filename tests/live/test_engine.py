@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
 from node.engine.project_mounts import _decrypt
+from node.engine.volume_files import DockerVolumeFiles
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import CLUSTER_LABEL, OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
@@ -158,6 +160,19 @@ async def test_container_paused_by_hand_is_listed_as_paused(engine: DockerEngine
         assert found.status == "exited"
     finally:
         await engine.remove(external_id)
+
+
+def test_pause_that_freezes_a_starting_exec_can_be_ended(lab: Lab) -> None:
+    files = DockerVolumeFiles(CLUSTER, f"unix://{lab.docker_socket('h1')}")
+    probes = ("--health-cmd", "true", "--health-interval", "10ms", "--health-timeout", "1h")
+    external_id = docker(lab, "run", "--detach", *probes, "busybox", "sleep", "600").strip()
+    for attempt in range(12):
+        time.sleep(0.01 * attempt)  # Each pause meets a probe at another point.
+        files.pause(external_id)
+        assert docker(lab, "inspect", "-f", "{{.State.Status}}", external_id) == "paused\n"
+        files.unpause(external_id)
+    assert docker(lab, "exec", external_id, "echo", "alive") == "alive\n"
+    docker(lab, "rm", "--force", external_id)
 
 
 async def test_pause_makes_no_container_unhealthy_but_failed_probes_after_it_do(engine: DockerEngine, lab: Lab) -> None:

@@ -22,6 +22,7 @@ from node.capabilities.orchestrators.swarm.model import (
     with_port,
 )
 from node.engine.errors import without_ids
+from node.engine.processes import abort_starting_execs
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_request
@@ -137,6 +138,8 @@ class DockerSwarm:
         status, action = ("running", "pause") if is_paused else ("paused", "unpause")
         filters, errors = quote(json.dumps({"label": [TASK_LABEL], "status": [status]})), []
         for container in await self._call("GET", f"/containers/json?filters={filters}"):
+            if not is_paused:  # A frozen exec can block the unpause; see node.engine.volume_files.
+                await trio.to_thread.run_sync(abort_starting_execs, container["Id"])
             try:
                 await self._call("POST", f"/containers/{container['Id']}/{action}")
             except EngineError as error:
