@@ -108,8 +108,8 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
         if row or not _is_refusal(error):
             _rescue_passwords(launch)
         raise
-    warn_of_shared_data(session, [row["name"]])
     _print_result(launch, row, outcome_verb(session, "started" if launch.stack_id is None else "upgraded"))
+    warn_of_shared_data(session, [row["name"]])  # Last, so that an interruption cannot cost the passwords.
 
 
 def deploy_to_swarm(launch: TemplateLaunch, *, yes: bool, dry_run: bool) -> None:
