@@ -15,9 +15,11 @@ from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, St
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
+from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import (
     MAX_NAME,
+    MAX_TRACKED_MOUNTS,
     MOVE_LABEL,
     SHARED_SETTING,
     comparable_name,
@@ -26,6 +28,7 @@ from node.state.resources.volumes import (
     local_data,
     parent_folders,
     shared_folders,
+    untracked_source,
 )
 from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.databases import untracked_data_directory
@@ -85,7 +88,13 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
 
 
 def _check_data_is_tracked(unit: _Unit) -> None:
-    """Raise ApiError if a database reaches its data directory only through the mount of a system folder."""
+    """Raise ApiError if data is in too many mounts, or a database reaches its own only through a system folder."""
+    if name := next(filter(None, map(untracked_source, unit.launches)), None):
+        raise ApiError(
+            "MaxLimitExceeded",
+            f"Corral keeps track of the first {MAX_TRACKED_MOUNTS} volumes and folders of a container, so it would not"
+            f" back up {name[:MAX_NAME]}: list the writable ones first, or mount a folder that has several of them",
+        )
     if folder := next(filter(None, map(untracked_data_directory, unit.launches)), None):
         raise ApiError(
             "InvalidOption",
@@ -101,7 +110,7 @@ def _follows_data(launches: Sequence[LaunchConfig]) -> bool:
 
 
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
-    return _Unit(stack.environment_id, f"{stack.name}/{name}", launches_of(config.launch, config.sidekicks))
+    return _Unit(stack.environment_id, f"{stack.name}/{name}", effective_launches(config.launch, config.sidekicks))
 
 
 def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:

@@ -49,7 +49,9 @@ SECTIONS = {
         f"{VOLUMES_LABEL}=per-host": "Each host has its own copy of the volumes, and at most one container.",
         f"{MOVE_LABEL}=always": "The container may start on another host **without its data**.",
         f"{MOVE_LABEL}=no": "The container waits for its host, so it never runs twice.",
-        f"{START_FIRST_LABEL}=always": "In an upgrade, old and new containers may write to the same data at once.",
+        f"{START_FIRST_LABEL}=always": (
+            "In an upgrade, old and new containers may write to the same data at once. All sidekicks need it too."
+        ),
         f"{BACKUP_LABEL}=6h": "The backup schedule of a standalone container or sidekick. Also with `.keep`, `.mode`"
         " and `.command`, as in [`x-corral`](x-corral.md#backups).",
     },

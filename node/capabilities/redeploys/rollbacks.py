@@ -32,6 +32,7 @@ from node.state.builds import is_current_version
 from node.state.jobs import has_ended, runs_once
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
+from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volumes import (
     anonymous_data,
     anonymous_paths,
@@ -286,7 +287,7 @@ def _has_used_data(view: StackView, row: Service, released: ReleasedService) -> 
 
 
 def _writes_of(version: Service | LaunchVersion) -> Iterator[DataUse]:
-    for launch in launches_of(version.launch, version.sidekicks):
+    for launch in effective_launches(version.launch, version.sidekicks):
         if build := version.builds.get(launch.image):
             yield from (DataUse(name, build.digest or build.id) for name in _written_sources(launch))
 

@@ -223,7 +223,7 @@ def _warn_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
     strategy = open_upgrade(session.client.get(session.path("service", found.id))).get("inServiceStrategy")
     if strategy and not strategy["startFirst"]:
         why = "each old container stops first, or both would write to the same data"
-        session.note(f"{why}: --label corral.start_first=always allows that")
+        session.note(f"{why}: --label corral.start_first=always allows that, if any sidekicks have that label too")
 
 
 def fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:

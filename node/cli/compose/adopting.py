@@ -26,6 +26,7 @@ from node.engine.listed_containers import compose_label, data_mounts, is_from_co
 from node.model import ServiceConfig
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.plan.host.spec import CLUSTER_LABEL
+from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volumes import comparable_name, is_system_path, is_within, local_volumes, mounts_with_targets
 from node.state.rules.affinity import is_global
 from node.state.rules.databases import database_kind, server_in
@@ -175,7 +176,8 @@ def _check_no_other_writer(session: ApiSession, containers: Sequence[Adoptable])
     running = json.loads(_ask_docker(session, containers[0].host, "GET", "/containers/json"))
     others = [row for row in running if row["Id"] not in stopped and CLUSTER_LABEL not in (row.get("Labels") or {})]
     for config, row in product((each.successor for each in containers), others):
-        names = (name for each in launches_of(config.launch, config.sidekicks) for name in exclusive_volumes(each))
+        launches = effective_launches(config.launch, config.sidekicks)
+        names = (name for each in launches for name in exclusive_volumes(each))
         if name := next((name for name in names if _writes_to(row, name)), None):
             try_ = (
                 f"stop that container first; if {config.name} only reads there, mount it with `:ro`; if it is no"

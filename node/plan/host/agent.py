@@ -54,6 +54,7 @@ from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
+from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
 from node.state.rules.privileges import PULL_LABEL
@@ -172,7 +173,8 @@ def host_steps(
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
         return HostPlan()
-    rows = {row.uuid: with_effective_desired(host, row) for row in state.containers.values() if row.host_id == host_id}
+    mounts = InheritedMounts(state)
+    rows = {row.uuid: _as_enforced(host, row, mounts) for row in state.containers.values() if row.host_id == host_id}
     yield
     known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
@@ -197,7 +199,7 @@ def host_steps(
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
-                slots.note(row, actions.take(stop_delays.delay(_with_exclusive_volumes(step, row), row, now)))
+                slots.note(row, actions.take(stop_delays.delay(_with_exclusive_volumes(step, row, mounts), row, now)))
             seen = _status_of(state, host, row, there, attempt, problems or {})
             seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_wait)
         except Exception as error:
@@ -207,6 +209,13 @@ def host_steps(
             observations.append(Observation(container_id=row.id, seen=seen))
     yield from actions.remove_strays(strays if state_is_current else ())
     return _unless_paused(state, actions.plan(observations, failures, _at_rest(host, running)))
+
+
+def _as_enforced(host: Host, row: Container, mounts: InheritedMounts) -> Container:
+    """Return `with_effective_desired` for a container, which is also stopped if a volume that it inherits is held."""
+    has_claims = host.holds or host.outdated_volumes
+    desired = with_effective_desired(host, mounts.effective(row) if has_claims else row).desired
+    return row if desired == row.desired else msgspec.structs.replace(row, desired=desired)
 
 
 def _status_of(
@@ -615,12 +624,14 @@ def _with_balancer(step: AnyAction | _Wait | None, row: Container, state: State)
     return replace(step, is_balancer=True) if isinstance(step, Launch) and runs_haproxy(row, state) else step
 
 
-def _with_exclusive_volumes(step: AnyAction | _Wait | None, row: Container) -> AnyAction | _Wait | None:
+def _with_exclusive_volumes(
+    step: AnyAction | _Wait | None, row: Container, mounts: InheritedMounts
+) -> AnyAction | _Wait | None:
     """Name the volumes and folders that must have no foreign writer, in a way that never costs a running container.
 
     A restart is exempt. A creation without a start is not, so that an upgrade fails before the old container stops.
     """
-    if isinstance(step, Create | Start) and (names := exclusive_volumes(row.launch)):
+    if isinstance(step, Create | Start) and (names := exclusive_volumes(mounts.effective(row).launch)):
         return replace(step, exclusive_volumes=names)
     return step
 

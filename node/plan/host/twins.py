@@ -14,6 +14,7 @@ from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, is_wanted
+from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.volumes import (
     DATA_ROOTS,
     is_folder,
@@ -73,6 +74,7 @@ class Twins:
         self._state, self._known, self._shared, self._now = state, known, shared_folders(state.settings), now
         self._running = {uuid for uuid, there in known.items() if there.status == "running"}
         self._starting = {row.uuid for row in active} - self._running
+        self._inherited = InheritedMounts(state)
         self._data: dict[int, dict[object, str]] = {}
         self._mounts: dict[tuple[int, str], _ServerMounts] = {}
 
@@ -80,7 +82,7 @@ class Twins:
         """Return why a container must not start yet, or None if it may."""
         if row.uuid in self._running or not is_wanted(row):
             return None
-        wait = None
+        row, wait = self._inherited.effective(row), None
         for other in self._neighbours(row):
             common = self._common_data(row, other)
             is_similar = bool(common) and _is_similar(row, other)
@@ -104,7 +106,8 @@ class Twins:
         prefixes = tuple("/" if is_folder(name) else name for name in written)  # Folders can contain each other.
         if written:
             prefixes = (*prefixes, *_ROOT_PREFIXES) if DATA_ROOTS.isdisjoint(written) else ("",)
-        others = self._state.containers.values() if prefixes and not accepts_writers(row.launch) else ()
+        rows = self._state.containers.values() if prefixes and not accepts_writers(row.launch) else ()
+        others = (self._inherited.effective(each) for each in rows if _is_of_other_service(row, each))
         return (each for each in others if _may_share(row, each, prefixes) and not accepts_writers(each.launch))
 
     def _common_data(self, row: Container, other: Container) -> str | None:
@@ -223,10 +226,15 @@ def _has_yielded(row: Container) -> bool:
     return row.seen.awaits_twin or (row.seen.step_failed and _SAME_PROGRAM in (row.seen.message or ""))
 
 
-def _may_share(row: Container, other: Container, prefixes: tuple[str, ...]) -> bool:
-    """Whether `other` has another service or none, and may mount a source of `row`: a cheap first test."""
+def _is_of_other_service(row: Container, other: Container) -> bool:
+    """Whether `other` exists in the environment of `row`, and has another service or none."""
     is_own = other.id == row.id or (row.service_id is not None and other.service_id == row.service_id)
-    if is_own or not other.launch.data_volumes or other.removed or other.environment_id != row.environment_id:
+    return not is_own and not other.removed and other.environment_id == row.environment_id
+
+
+def _may_share(row: Container, other: Container, prefixes: tuple[str, ...]) -> bool:
+    """Whether `other` may mount a source of `row`: a cheap first test."""
+    if not other.launch.data_volumes:
         return False
     has_aliases = bool(row.launch.volume_options and other.launch.volume_options)
     return has_aliases or any(each.startswith(prefixes) for each in other.launch.data_volumes)

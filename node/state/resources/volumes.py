@@ -216,6 +216,14 @@ def local_data(launch: LaunchConfig) -> list[str]:
     return [*local_volumes(launch), *(path for path, writes in local_folders(launch).items() if writes)]
 
 
+def untracked_source(launch: LaunchConfig) -> str | None:
+    """Return a writable volume or folder that `local_data` leaves out because of MAX_TRACKED_MOUNTS, or None."""
+    if len(launch.data_volumes) <= MAX_TRACKED_MOUNTS or may_lose_data(launch):
+        return None
+    tracked = {*launch.named_volumes[:MAX_TRACKED_MOUNTS], *local_folders(launch)}
+    return next((name for name, writes in sources_of(launch).items() if writes and name not in tracked), None)
+
+
 def anonymous_data(row: Container) -> Mapping[str, str]:
     """Return the container's anonymous volumes as mount path → volume name; empty if it `may_lose_data`."""
     return {} if may_lose_data(row.launch) else row.anonymous_volumes
@@ -286,29 +294,32 @@ def _with_only(host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
     return msgspec.structs.replace(host, volumes=volumes, volume_slots=slots)
 
 
-def allows_overlap(new: Iterable[LaunchConfig]) -> bool:
-    """Whether a label lets a unit with these configs use its volumes together with its predecessor."""
-    return any(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new)
+def allows_overlap(new: Iterable[LaunchConfig], feature_level: int = 5) -> bool:
+    """Whether labels let a unit with these configs use its volumes together with its predecessor.
+
+    Each container needs the label, since each may have data of its own. Below feature level 5, one is enough.
+    """
+    labelled = [launch.labels.get(START_FIRST_LABEL) == "always" for launch in new]
+    return all(labelled) if feature_level >= 5 else any(labelled)
 
 
 def why_old_stops_first(
-    old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str]
+    old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str], feature_level: int = 5
 ) -> str | None:
     """Return why an upgrade must stop the `old` containers before it starts the `new`; None if it need not.
 
     Two programs that write to the same files can destroy them, on shared storage too. It is enough that both versions
     have a writable mount, even of different sources, or that `anonymous` is not empty. `anonymous` holds the mount
-    paths of the old containers' anonymous volumes with data. The result is always None if one of `new` has the label
-    `corral.start_first=always`.
+    paths of the old containers' anonymous volumes with data. The result is always None if `new` `allows_overlap`.
     """
-    if allows_overlap(new):
+    if allows_overlap(new, feature_level):
         return None
     later = any(writes for launch in new for writes in sources_of(launch).values())
     both = (name for launch in old for name, writes in sources_of(launch).items() if writes and later)
     name = next(chain(both, anonymous), None)
     if name is None:
         return None
-    remedy = f"the label {START_FIRST_LABEL}=always allows that"
+    remedy = f"the label {START_FIRST_LABEL}=always{', on sidekicks too,' if len(new) > 1 else ''} allows that"
     return f"each old container stops first, or both would write to {name[:MAX_NAME]}: {remedy}"
 
 

@@ -3,17 +3,19 @@
 Docker does not catch this mistake: it creates an empty volume or folder for any name that it does not know.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from msgspec.structs import replace
 
 from node.lists import abbreviate
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
+from node.state.resources.inherited_mounts import effective_launches, provider_names
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
     MAX_NAME,
     START_FIRST_LABEL,
+    allows_overlap,
     folder_keys,
     may_lose_data,
     mounts_with_targets,
@@ -28,13 +30,17 @@ ServiceT = TypeVar("ServiceT", bound=ServiceConfig)
 
 
 def abandoned_data(
-    old: ServiceConfig, launch: LaunchConfig, sidekicks: Sequence[Sidekick], anonymous: Collection[str]
+    old: ServiceConfig,
+    launch: LaunchConfig,
+    sidekicks: Sequence[Sidekick],
+    anonymous: Collection[str],
+    feature_level: int = 5,
 ) -> str:
     """List, in one line, the writable volumes that a service would lose in an upgrade; empty if there are none.
 
     A volume that moves to another path counts too, since the program still reads the old path; it is listed as
     `source:path`. `anonymous` holds the paths of the service's anonymous volumes with data. Containers with
-    `corral.move=always` are exempt.
+    `corral.move=always` are exempt. From feature level 5, a volume also counts if only one of its writers loses it.
     """
     new = {each.name.lower(): each.launch for each in sidekicks}
     pairs = [(old.launch, launch), *((each.launch, new.get(each.name.lower(), each.launch)) for each in old.sidekicks)]
@@ -53,8 +59,31 @@ def abandoned_data(
                 for each in anonymous
                 if inherits_volume(before, each) and not inherits_volume(after, each)
             )
+    if old.sidekicks and feature_level >= 5:
+        upgraded = [replace(each, launch=new.get(each.name.lower(), each.launch)) for each in old.sidekicks]
+        listed = {each.partition(":")[0] for each in found}
+        found += (each for each in _detached_data(old, launch, upgraded, anonymous) if each not in listed)
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
     return abbreviate(names, MAX_NAMED)
+
+
+def _detached_data(
+    old: ServiceConfig, launch: LaunchConfig, sidekicks: Sequence[Sidekick], anonymous: Collection[str]
+) -> Iterator[str]:
+    """Yield the volumes that any one container loses, including those that it has through `volumes_from`.
+
+    `sidekicks` has all sidekicks, in their old order. Any change of a container's providers may replace its anonymous
+    volumes, so these all count then.
+    """
+    unit = {"": launch} | {each.name: each.launch for each in sidekicks}
+    pairs = zip(effective_launches(old.launch, old.sidekicks), effective_launches(launch, sidekicks), strict=True)
+    for before, after in pairs:
+        if not may_lose_data(before) and not may_lose_data(after):
+            kept = {(name, path) for name, path, _ in mounts_with_targets(after.data_volumes)}
+            mounts = mounts_with_targets(before.data_volumes)
+            yield from (name for name, path, writes in mounts if writes and (name, path) not in kept)
+            if provider_names(before, unit) != provider_names(after, unit):
+                yield from (f"VOLUME {each}" for each in anonymous)
 
 
 def without_relative_paths(service: ServiceT, targets: Collection[str] | None = None) -> ServiceT:
@@ -69,15 +98,17 @@ def without_relative_paths(service: ServiceT, targets: Collection[str] | None = 
     return replace(service, launch=strip(service.launch), sidekicks=sidekicks)
 
 
-def check_successor(old: Service, new: Service) -> None:
+def check_successor(old: Service, new: Service, feature_level: int) -> None:
     """Raise RefusedError if the service `old` and its replacement `new` write to the same volume or folder.
 
     The two would run side by side for a while. The label `corral.start_first=always` on `new` allows that.
     """
-    if new.launch.labels.get(START_FIRST_LABEL) != "always" and (both := _written_by(old) & _written_by(new)):
+    sidekicks = new.sidekicks if feature_level >= 5 else ()
+    if not allows_overlap(launches_of(new.launch, sidekicks)) and (both := _written_by(old) & _written_by(new)):
+        who = f"{new.name} and its sidekicks" if sidekicks else new.name
         message = (
             f"{old.name} and {new.name} would both write to {min(both)[:MAX_NAME]}: upgrade {old.name} itself, which"
-            f" stops it first, or give {new.name} the label {START_FIRST_LABEL}=always"
+            f" stops it first, or give {who} the label {START_FIRST_LABEL}=always"
         )
         raise RefusedError("InvalidOption", message, "toServiceId")
 

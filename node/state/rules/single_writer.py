@@ -4,16 +4,18 @@ Two database servers on one data directory both report success, and overwrite ea
 not help, because each server is process 1 of its own container.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, State
+from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, path_of
 from node.state.resources.volumes import (
     DATA_ROOTS,
     MAX_NAME,
     is_folder,
+    is_on_network,
     is_system_path,
     is_within,
     local_data,
@@ -97,20 +99,30 @@ def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, st
     """Return a volume or folder to which several containers of `service` would write, or None if there is none.
 
     The label `corral.volumes=shared` exempts only the launch config that has it: a backup sidekick does not speak for
-    its database. `shared` lists the folders that have the same files on all hosts. `stack` is the stack's name.
+    its database, even if it provides the volume. `shared` lists the folders that have the same files on all hosts.
+    `stack` is the stack's name.
     """
+    return next((name for _, name in _contested_volumes(service, shared, stack)), None) if service.scale > 1 else None
+
+
+def _contested_volumes(
+    service: ServiceConfig, shared: Collection[str], stack: str
+) -> Iterator[tuple[tuple[int, str], str]]:
+    """Yield ((position in the unit, mount path), volume) for each mount to which all replicas would write."""
     launches = launches_of(service.launch, service.sidekicks)
-    if service.scale <= 1 or is_global(service.launch.labels):
-        return None
+    if is_global(service.launch.labels):
+        return
     is_pinned = any(each.requested_host_id is not None for each in launches)
     spreads = not is_pinned and has_data_per_host(launches, f"{stack}/{service.name}")
-    for launch in (each for each in launches if not accepts_writers(each)):
-        local = (*local_data(launch), *DATA_ROOTS)
-        exempt = {name for name in local if not is_within(name, shared)} if spreads else set()
-        exempt |= launch.shared_volumes
-        if name := next((name for name in written_sources(launch) if name not in exempt), None):
-            return name[:MAX_NAME]
-    return None
+    local = (*(name for each in launches for name in local_data(each)), *DATA_ROOTS) if spreads else ()
+    per_host = {name for name in local if not is_within(name, shared)}
+    for position, launch in enumerate(effective_launches(service.launch, service.sidekicks)):
+        exempt = {name for name in per_host if not is_on_network(launch, name)} | launch.shared_volumes
+        if contested := () if accepts_writers(launch) else set(written_sources(launch)) - exempt:
+            mounts = mounts_with_targets(launch.data_volumes, with_system=True)
+            yield from (
+                ((position, at), name[:MAX_NAME]) for name, at, writes in mounts if writes and name in contested
+            )
 
 
 def shared_volume_warning(service: ServiceConfig, stack: str) -> str | None:
@@ -137,21 +149,36 @@ def check_single_writer(
     danger = f"{scale} containers of {service.name} would write to"
     if name := contested_volume(replace(service, scale=scale), shared, stack=stack):
         raise RefusedError("InvalidOption", f"{danger} {name}, which corrupts a database: {_ADVICE}", field)
-    writers = (service.launch, *(each.launch for each in service.sidekicks if each.launch.data_volumes))
-    if service.upgrade is not None and not all(each.labels.get(VOLUMES_LABEL) == SHARED for each in writers):
-        launch, sidekicks = service.upgrade.previous, service.upgrade.previous_sidekicks
-        previous = replace(service, scale=scale, launch=launch, sidekicks=sidekicks)
-        if name := contested_volume(previous, shared, stack=stack):
-            raise RefusedError("Conflict", f"{danger} {name} after a rollback: finish the upgrade, then scale", field)
+    if service.upgrade is None:
+        return
+    current = {each.name: each.launch for each in service.sidekicks}
+    sidekicks = tuple(
+        replace(each, launch=_with_shared_label(each.launch, current.get(each.name, each.launch)))
+        for each in service.upgrade.previous_sidekicks
+    )
+    launch = _with_shared_label(service.upgrade.previous, service.launch)
+    if name := contested_volume(replace(service, scale=scale, launch=launch, sidekicks=sidekicks), shared, stack=stack):
+        raise RefusedError("Conflict", f"{danger} {name} after a rollback: finish the upgrade, then scale", field)
+
+
+def _with_shared_label(previous: LaunchConfig, current: LaunchConfig) -> LaunchConfig:
+    """Return a container's previous config, labelled SHARED if its current one is: that label describes the program."""
+    if current.labels.get(VOLUMES_LABEL) != SHARED:
+        return previous
+    return replace(previous, labels=previous.labels | {VOLUMES_LABEL: SHARED})
+
+
+def newly_contested_volume(before: Service, after: Service, shared: Collection[str], *, stack: str) -> str | None:
+    """Return a volume that an upgrade makes contested for one of the containers, at any scale above 1.
+
+    That happens if the upgrade adds a mount, or drops the label that gave each container its own data.
+    """
+    accepted = {mount for mount, _ in _contested_volumes(before, shared, stack)}
+    return next((name for mount, name in _contested_volumes(after, shared, stack) if mount not in accepted), None)
 
 
 def check_upgraded_writers(before: Service, after: Service, shared: Collection[str], *, stack: str) -> None:
-    """Raise RefusedError if an upgrade would give several writers to a service that has not had them so far.
-
-    That happens if the upgrade adds a volume, or drops the label that gave each container its own data.
-    """
-    if before.had_several_writers or contested_volume(before, shared, stack=stack):
-        return
-    if name := contested_volume(after, shared, stack=stack):
+    """Raise RefusedError if an upgrade would give a volume several writers; see `newly_contested_volume`."""
+    if after.scale > 1 and (name := newly_contested_volume(before, after, shared, stack=stack)):
         danger = f"{after.scale} containers of {after.name} would write to {name}, which corrupts a database"
         raise RefusedError("InvalidOption", f"{danger}: scale it to 1 first, or {_ADVICE}", "launchConfig")

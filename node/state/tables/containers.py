@@ -589,7 +589,8 @@ def _disable_start_first(txn: Txn, row: Container) -> None:
     service = txn.table(Service).get(row.service_id or 0)
     if service is None or service.upgrade is None or not service.upgrade.start_first:
         return
-    if why_old_stops_first((), launches_of(service.launch, service.sidekicks), row.anonymous_volumes):
+    launches = launches_of(service.launch, service.sidekicks)
+    if why_old_stops_first((), launches, row.anonymous_volumes, txn.feature_level):
         txn.put(msgspec.structs.replace(service, upgrade=msgspec.structs.replace(service.upgrade, start_first=False)))
 
 

@@ -55,7 +55,7 @@ from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import abandoned_data, check_successor
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import check_single_writer, check_upgraded_writers
+from node.state.rules.single_writer import check_single_writer, check_upgraded_writers, newly_contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import (
     ACTION_PHRASES,
@@ -128,7 +128,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
         check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
     check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
-    _check_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))
+    row = _with_checked_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))
     if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if may_upgrade(row) else None
@@ -232,16 +232,20 @@ def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> No
     hosts = (host for host in txn.table(Host).values() if host.removed is None)
     paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == service.id}
     paths.update(anonymous_paths(txn.allocations.by_service.get(service.id, {}).values()))
-    if lost := abandoned_data(service, command.launch, command.sidekicks, sorted(paths)):
+    if lost := abandoned_data(service, command.launch, command.sidekicks, sorted(paths), txn.feature_level):
         message = f"{service.name} would start without its data in {lost}: keep that mount, or confirm this"
         raise RefusedError("InvalidOption", message, "abandonData")
 
 
-def _check_writers(txn: Txn, before: Service, after: Service) -> None:
-    if txn.feature_level >= 5:
-        check_upgraded_writers(
-            before, after, shared_folders(txn.settings), stack=txn.table(Stack)[before.stack_id].name
-        )
+def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
+    """Apply the single-writer rule to an upgrade, and return `before`; its earlier replicas do not excuse new data."""
+    if txn.feature_level < 5:
+        return before
+    shared, stack = shared_folders(txn.settings), txn.table(Stack)[before.stack_id].name
+    check_upgraded_writers(before, after, shared, stack=stack)
+    if before.had_several_writers and newly_contested_volume(before, after, shared, stack=stack):
+        txn.put(before := msgspec.structs.replace(before, had_several_writers=False))
+    return before
 
 
 def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
@@ -310,7 +314,7 @@ def _may_overlap(txn: Txn, service: Service, launch: LaunchConfig, sidekicks: tu
     old, new = (row.launch for row in rows), launches_of(launch, sidekicks)
     if txn.feature_level >= 5 and may_leave_data(rows, launch, sidekicks):
         return allows_overlap(new)
-    return why_old_stops_first(old, new, anonymous_paths(rows)) is None
+    return why_old_stops_first(old, new, anonymous_paths(rows), txn.feature_level) is None
 
 
 def _abandon_rollback(txn: Txn, service: Service) -> Service:
@@ -372,7 +376,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if STATE_TRAITS[successor.state].upgrades or not STATE_TRAITS[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
-    check_successor(row, successor)
+    check_successor(row, successor, txn.feature_level)
     if txn.feature_level >= 5:
         stack = txn.table(Stack)[successor.stack_id].name
         check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale", stack=stack)

@@ -11,6 +11,7 @@ from node.state.jobs import has_ended, is_finished_job, is_job, may_repeat, runs
 from node.state.resources.volumes import (
     MOVE_LABEL,
     START_FIRST_LABEL,
+    allows_overlap,
     is_folder,
     is_on_network,
     is_within,
@@ -18,6 +19,7 @@ from node.state.resources.volumes import (
     shared_folders,
 )
 from node.state.rules.affinity import is_global
+from node.state.units import resolve_sidekick_name, unit_dependencies
 
 
 def why_pinned(state: State, row: Container) -> str | None:
@@ -98,8 +100,7 @@ def why_unit_stays(jobs: AwaitedJobs, service: Service | None, unit: Collection[
 
 def _why_writer_stays(state: State, unit: Collection[Container]) -> str | None:
     """A move starts the new container first, so shared storage would have two writers where it had one."""
-    cannot_start = any(row.seen.status == "error" and not row.seen.awaits_twin for row in unit)
-    if cannot_start or any(row.launch.labels.get(START_FIRST_LABEL) == "always" for row in unit):
+    if _cannot_write(unit) or allows_overlap(row.launch for row in unit):
         return None
     shared = shared_folders(state.settings)
     for row in unit:
@@ -107,9 +108,22 @@ def _why_writer_stays(state: State, unit: Collection[Container]) -> str | None:
             if writes and (is_within(name, shared) or is_on_network(row.launch, name)):
                 return (
                     f"it would write to {name} together with its replacement: `node container rm {row.title}` stops it"
-                    f" first; the label {START_FIRST_LABEL}=always lets them overlap"
+                    f" first; the label {START_FIRST_LABEL}=always, on sidekicks too, lets them overlap"
                 )
     return None
+
+
+def _cannot_write(unit: Collection[Container]) -> bool:
+    """Whether a unit has failed, and each container with mounts has failed, has ended, or waits for a failed one."""
+    names = [row.sidekick for row in unit]
+    failed = {row.sidekick for row in unit if row.seen.status == "error" and not row.seen.awaits_twin}
+
+    def is_idle(row: Container) -> bool:
+        needed = {resolve_sidekick_name(each, names) for each in unit_dependencies(row.launch)}
+        return row.sidekick in failed or has_ended(row) or (not row.seen.starts and not failed.isdisjoint(needed))
+
+    writers = (row for row in unit if row.launch.data_volumes or row.launch.data_volumes_from_launch_configs)
+    return bool(failed) and all(map(is_idle, writers))
 
 
 def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str | None:

@@ -33,3 +33,11 @@ async def test_restore_of_a_part_of_a_containers_data_needs_consent(
     )
     body = {"operation": "restore", "hostId": "1h1", "volumes": volumes, "snapshots": dict.fromkeys(volumes, "a" * 8)}
     assert (await client.post("/v1/projects/1a5/volumetasks", {**body, "isPartial": is_partial})).status == status
+
+
+@pytest.mark.parametrize("prefix", ["volume", "/srv/"])
+async def test_data_in_more_mounts_than_are_tracked_is_refused(prefix: str) -> None:
+    mounts = [*(f"{prefix}{each}:/{each}:ro" for each in range(64)), f"{prefix}db:/db"]
+    client = Client(with_database(), is_local=True)
+    answer = await client.post("/v1/projects/1a5/containers", {"imageUuid": "docker:a", "dataVolumes": mounts})
+    assert f"would not back up {prefix}db" in answer.body["detail"]

@@ -54,12 +54,15 @@ def test_new_mount_does_not_hide_an_anonymous_volume_with_data(scale: int) -> No
     assert not refusal(state, upgrade("pg:/backup"))
 
 
-def test_data_of_sidekicks_counts_and_may_go_to_another_container_of_the_unit() -> None:
+def test_data_of_sidekicks_counts_and_may_be_provided_by_another_container_of_the_unit() -> None:
     state = shop(scale=1, sidekicks=(Sidekick(name="data", launch=launch(data_volumes=("db:/db",))),))
     bare = (Sidekick(name="DATA", launch=launch()),)
     assert not refusal(state, upgrade())
     assert " db:" in refusal(state, c.UpgradeService(id=1, launch=launch(), sidekicks=bare))
-    assert not refusal(state, c.UpgradeService(id=1, launch=launch(data_volumes=("db:/db",)), sidekicks=bare))
+    provider = launch(data_volumes=("db:/db",))
+    assert " db:" in refusal(state, c.UpgradeService(id=1, launch=provider, sidekicks=bare))
+    inheriting = (Sidekick(name="data", launch=launch(data_volumes_from_launch_configs=("web",))),)
+    assert not refusal(state, c.UpgradeService(id=1, launch=provider, sidekicks=inheriting))
 
 
 def test_stack_keeps_its_name_while_volumes_are_named_after_it() -> None:

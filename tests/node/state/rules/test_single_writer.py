@@ -150,3 +150,18 @@ def test_label_of_a_backup_container_does_not_permit_a_second_database_in_its_un
         state = database(launch=primary, sidekicks=(Sidekick(name="other", launch=sidekick),))
         with pytest.raises(RefusedError, match="on sidekicks too"):
             check_single_writer(state.services[1], 2, (), stack="shop")
+
+
+def test_several_writers_among_the_sidekicks_permit_no_second_server() -> None:
+    logs = (Sidekick(name="logs", launch=launch(data_volumes=("logs:/logs",))),)
+    state, upgrade = settled(scaled(database(scale=3, sidekicks=logs), 2)), c.UpgradeService(id=1, **WRITERS[0])
+    assert "would write to db" in refusal(state, upgrade)
+    assert "would write to db" in refusal(done(settled(scaled(state, 1)), upgrade), c.UpdateService(id=1, scale=2))
+
+
+def test_one_volume_with_several_writers_does_not_excuse_another() -> None:
+    state = settled(database(scale=2, launch=launch(data_volumes=("logs:/logs",))))
+    assert "would write to db" in refusal(
+        state, c.UpgradeService(id=1, launch=launch(data_volumes=("logs:/logs", *DATA)))
+    )
+    assert done(state, c.UpgradeService(id=1, launch=launch(data_volumes=("next:/logs",)), abandon_data=True))

@@ -4,15 +4,14 @@ A web server and its worker may do that, and two database servers must not. The 
 tell these apart only for programs that they recognise, so every other overlap gets a notice, whatever the program.
 """
 
-from collections import defaultdict
+import re
 from collections.abc import Collection, Iterator, Mapping
 from posixpath import normpath
-
-from msgspec.structs import replace
 
 from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemSubject, abbreviate_names
 from node.model import Container, State, VolumeOptions
 from node.state.jobs import is_wanted
+from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.neighbours import path_of
 from node.state.resources.volumes import (
     MAX_NAME,
@@ -21,7 +20,6 @@ from node.state.resources.volumes import (
     is_folder,
     is_on_network,
     is_within,
-    mounts_with_targets,
     overlapping_keys,
     shared_folders,
 )
@@ -33,9 +31,10 @@ from node.state.rules.single_writer import (
     contested_volume,
     written_sources,
 )
-from node.state.units import resolve_sidekick_name
 
 _VOLUMES_FOLDER = "/var/lib/docker/volumes"
+_IN_VOLUME = re.compile(r"/volumes/([^/]+/_data(?:/.*)?)$")
+"""Finds a path inside a volume also where Docker has another `data-root`, which the state does not know."""
 _ADVICE = (
     "give each its own volume or folder, or mount it with `:ro` where it is only read; if the programs are made to"
     f" share files, add the label {VOLUMES_LABEL}={SHARED}, but never to a database"
@@ -48,30 +47,25 @@ def notices_of_shared_data(state: State) -> Iterator[Problem | None]:
     The notices for the replicas of one service have the same key. `affects` names the services whose deployment repeats
     the notice as a warning.
     """
-    units = defaultdict[tuple[int | None, str], dict[str, Container]](dict)
-    writers: list[Container] = []
-    for row in state.containers.values():
-        if row.launch.data_volumes or row.anonymous_volumes or row.launch.data_volumes_from_launch_configs:
-            yield None
-            if row.removed is None:
-                units[row.service_id, row.deployment_unit][row.sidekick] = row
-            if row.host_id is not None and is_wanted(row) and not accepts_writers(row.launch):
-                writers.append(row)
-    shared = shared_folders(state.settings)
+    mounts, shared = InheritedMounts(state), shared_folders(state.settings)
     first_writers: dict[tuple[object, str], tuple[str, int | None]] = {}
-    for row in writers:
+    for row in filter(_may_write_alone, state.containers.values()):
         # The old and the new container of an upgrade are the same replica.
-        me, overlaps = (_name_of(state, row), row.number or row.host_id), dict[str, str]()
-        for owner in _mount_owners(row, units[row.service_id, row.deployment_unit]):
-            for name, storage, path in _written_data(owner, shared):
-                folder = normpath(f"/storage/{path[:MAX_NAME]}")  # The keys have no ancestor for `/` itself.
-                others = {first_writers.get((storage, key), me) for key in overlapping_keys(folder, writes=True)}
-                overlaps |= {other: name for other, _ in others - {me}}
-                for key in folder_keys(folder, writes=True):
-                    first_writers.setdefault((storage, key), me)
-            yield None
-        if overlaps:
-            yield _notice(state, row, overlaps)
+        replica = (row.number or row.host_id) if row.service_id else row.id
+        me, overlaps = (_name_of(state, row), replica), dict[str, str]()
+        for name, storage, path in _written_data(mounts.effective(row), shared):
+            folder = normpath(f"/storage/{path[:MAX_NAME]}")  # The keys have no ancestor for `/` itself.
+            others = {first_writers.get((storage, key), me) for key in overlapping_keys(folder, writes=True)}
+            overlaps |= {other: name for other, _ in others - {me}}
+            for key in folder_keys(folder, writes=True):
+                first_writers.setdefault((storage, key), me)
+        yield _notice(state, row, overlaps) if overlaps else None
+
+
+def _may_write_alone(row: Container) -> bool:
+    """Whether a container is to run on a host, has mounts, and lacks a label that permits other writers."""
+    has_mounts = row.launch.data_volumes or row.anonymous_volumes or row.launch.data_volumes_from_launch_configs
+    return bool(has_mounts) and row.host_id is not None and is_wanted(row) and not accepts_writers(row.launch)
 
 
 def _name_of(state: State, row: Container) -> str:
@@ -79,23 +73,6 @@ def _name_of(state: State, row: Container) -> str:
     if row.service_id is None or row.service_id not in state.services:
         return row.title
     return "/".join(filter(None, (path_of(state, row.service_id), row.sidekick)))
-
-
-def _mount_owners(row: Container, unit: Mapping[str, Container]) -> Iterator[Container]:
-    """Yield `row` and the containers of its `unit` whose mounts it inherits with `volumes_from`, also indirectly.
-
-    As in Docker, an inherited mount is left out if `row` lists another one at its path.
-    """
-    yield row
-    borrowers, remaining = [row], dict(unit)
-    own = {target for _, target, _ in mounts_with_targets(row.launch.data_volumes)}
-    for borrower in borrowers:
-        names = {resolve_sidekick_name(each, unit) for each in borrower.launch.data_volumes_from_launch_configs}
-        for lender in map(remaining.pop, sorted(names & remaining.keys())):
-            borrowers.append(lender)
-            listed = tuple(each for each in lender.launch.data_volumes if own.isdisjoint(each.split(":")[1:2]))
-            anonymous = {target: name for target, name in lender.anonymous_volumes.items() if target not in own}
-            yield replace(lender, launch=replace(lender.launch, data_volumes=listed), anonymous_volumes=anonymous)
 
 
 def _written_data(row: Container, shared: Collection[str]) -> Iterator[tuple[str, object, str]]:
@@ -115,6 +92,8 @@ def _written_data(row: Container, shared: Collection[str]) -> Iterator[tuple[str
                 yield name, (row.environment_id, "any server"), export
         elif is_folder(device):
             paths.append(device)
+        elif in_volume := _IN_VOLUME.search(name):
+            paths.append(f"{_VOLUMES_FOLDER}/{in_volume[1]}")
         elif driver != "local" and not is_folder(name) and launch.labels.get(VOLUMES_LABEL) != PER_HOST:
             yield name, (row.environment_id, "plugin", driver), name
         yield from ((name, row.host_id, each) for each in paths)

@@ -4,9 +4,10 @@ from typing import Any
 
 import pytest
 
+from node import commands as c
 from node.capabilities.monitoring.plan.problems.shared_data import notices_of_shared_data
-from node.model import Sidekick, State, VolumeOptions
-from tests.fakes.states import grown, launch, with_service, with_stack
+from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State, VolumeOptions
+from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import planned
 from tests.node.plan.host.test_twins import NFS, SHARED, pair
 
@@ -34,6 +35,7 @@ def noticed(state: State) -> set[str]:
         (mounts("/srv/db:/data"), BOUND, True),
         (mounts("/:/host"), {}, True),
         (mounts("/var/lib/docker/volumes/db/_data:/data"), {}, True),
+        (mounts("/mnt/docker/volumes/db/_data/pg:/data"), {}, True),
         (NFS, {}, True),
         (NFS, NESTED | ELSEWHERE, True),
         (PLUGIN, PLUGIN | ELSEWHERE, True),
@@ -74,3 +76,12 @@ def test_mounts_count_that_are_inherited_through_another_sidekick() -> None:
     )
     state = with_service(with_stack(grown(1)), "db", scale=1, launch=launch(**mounts("db:/data")), sidekicks=sidekicks)
     assert noticed(planned(state)) == {"shop/db", "shop/db/last"}
+
+
+def test_standalone_containers_of_one_name_are_two_writers() -> None:
+    state, config = grown(1), launch(**mounts("db:/data"))
+    for uuid in "ab":
+        state = done(
+            state, c.CreateContainer(uuid=uuid, environment_id=DEFAULT_ENVIRONMENT_ID, name="db", launch=config)
+        )
+    assert noticed(planned(state)) == {"db"}
