@@ -5,6 +5,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 
@@ -58,7 +59,7 @@ class Database:
     def compose(self, words: str, **services: object) -> "subprocess.CompletedProcess[str]":
         """Run `node compose` with a file that has these services."""
         lab, path = self.cluster.lab, f"/run/{self.stack}.yaml"
-        lab.exec("h1", ["tee", path], input=json.dumps({"services": services, "volumes": {"data": {}}}))
+        lab.exec("h1", ["tee", path], input=json.dumps({"services": services, "volumes": {"data": {}, "log": {}}}))
         return lab.exec(
             "h1", ["node", "compose", "-p", self.stack, "-f", path, *words.split()], check=False, timeout=60
         )
@@ -234,6 +235,38 @@ def test_two_volumes_of_a_database_are_restored_together(cluster: Cluster, datab
     database.sql(home, "INSERT INTO rows VALUES (2); CHECKPOINT")
     cluster.node("h1", "volume", "backup", "two_data", timeout=300)
     assert "two_log is restored" in cluster.node("h1", "volume", "restore", "two_data", "--yes", timeout=300)
+    database.wait_ready(home)
+    assert database.sql(home, "SELECT count(*) FROM rows") == "1"
+
+
+def deploy_with_provider(database: Database, *, own: list[str], provided: list[str]) -> str:
+    """Deploy a server with a separate log, and a `shared` sidekick that provides volumes; return their host."""
+    variables = {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGUSER": "postgres"}
+    variables["POSTGRES_INITDB_ARGS"] = "--waldir=/var/lib/postgresql/wal"
+    server = SERVER | {"environment": variables, "volumes": own, "volumes_from": ["files"]}
+    files = SERVER | {"command": "sleep 900", "stop_signal": "KILL", "labels": {"corral.volumes": "shared"}}
+    database.compose("up -d", db=server, files=files | {"volumes": provided}).check_returncode()
+    database.wait_ready(home := database.home())
+    return home
+
+
+def test_inherited_volume_gets_no_second_server(cluster: Cluster, database: Database) -> None:
+    deploy_with_provider(database, own=[], provided=["data:/var/lib/postgresql/data", "log:/var/lib/postgresql"])
+    scaled = cluster.lab.exec("h1", ["node", "service", "scale", "inherited/db=2"], check=False, timeout=200)
+    assert (scaled.returncode, "would write to inherited_data" in scaled.stderr) == (1, True)
+
+
+def test_provided_log_is_scheduled_and_restored_with_the_data(cluster: Cluster, database: Database) -> None:
+    home = deploy_with_provider(database, own=["data:/var/lib/postgresql/data"], provided=["log:/var/lib/postgresql"])
+    database.sql(home, "CREATE TABLE rows AS SELECT 1")
+    cluster.node("h1", "volume", "schedule", "provided/db", "--every", "1m")
+    tasks = partial(cluster.node, "h1", "volume", "tasks", "--json")
+    eventually(lambda: "provided_data: snapshot" in tasks(), "it is backed up", timeout=150, step=2)
+    cluster.node("h1", "volume", "schedule", "provided/db", "--every", "never")
+    eventually(lambda: all(each["finished"] for each in json.loads(tasks())), "no backup pauses the server", step=2)
+    for statement in ("INSERT INTO rows VALUES (2)", "SELECT pg_switch_wal()", "CHECKPOINT"):
+        assert database.sql(home, statement)
+    cluster.node("h1", "volume", "restore", "provided_data", "--yes", timeout=300)
     database.wait_ready(home)
     assert database.sql(home, "SELECT count(*) FROM rows") == "1"
 

@@ -114,8 +114,8 @@ def _volume_values(state: State, found: HostVolume) -> Values:
     users += (row.title for row in found.writers if row.service_id is None)
     is_shared = is_within(found.volume.name, shared_folders(state.settings))
     where = {"hostId": format_id("host", found.host.id), "host": found.host.name, "isShared": is_shared}
-    where["consistencyGroup"] = found.consistency_group
-    return {"volume": found.volume.title, "name": found.volume.name, **where, "users": sorted(set(users))}
+    group = {"consistencyGroup": found.consistency_group, "writers": sorted(found.precedences)}
+    return {"volume": found.volume.title, "name": found.volume.name, **where, **group, "users": sorted(set(users))}
 
 
 BACKUP_REPOSITORY = Definition(
@@ -190,7 +190,8 @@ SNAPSHOT_LIST = Definition(
 )
 _VOLUMES = (
     "the volumes that can be backed up: `volume` (the name in snapshots), `name` (the name in Docker), `hostId`, "
-    "`host`, `isShared`, `users`, and a `consistencyGroup` that volumes with the same writers share"
+    "`host`, `isShared`, `users`, `writers` (containers), and a `consistencyGroup` of volumes that are restored "
+    "together"
 )
 BACKUP_VOLUME_LIST = Definition(
     id="backupVolumeList",

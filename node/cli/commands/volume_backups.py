@@ -5,6 +5,7 @@ Hosts run the tasks, so these commands can be interrupted at any time.
 
 import math
 import time
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -77,14 +78,34 @@ def _latest(
     return max(own, key=rank, default=None)
 
 
-def _mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
-    """Return a warning if the `chosen` snapshots, by volume, do not restore a consistency group from one backup."""
-    for volume in known:
-        titles = [each["volume"] for each in _consistency_group(known, volume)]
+def mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
+    """Return a warning unless the `chosen` snapshots, by volume, restore each affected container from one backup.
+
+    `known` lists the volumes of one host. Consistency groups are checked too, since their containers may be gone.
+    """
+    related = defaultdict[str, list[str]](list)
+    for each in known:
+        for key in filter(None, (each.get("consistencyGroup"), *each.get("writers", ()))):  # Corral 0.4 has neither.
+            related[key].append(each["volume"])
+    for titles in related.values():
         backups = {chosen[title].get("backup") or title if title in chosen else None for title in titles}
         if len(backups) > 1:
             return [f"{', '.join(titles)} may not be of the same instant, which corrupts a database that spans them"]
     return []
+
+
+def newer_snapshot_notes(snapshots: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
+    """Return a line for each volume with a later snapshot than the `chosen` one, which its group lacks."""
+    lines = []
+    for title, taken in chosen.items():
+        alike = (
+            each for each in snapshots if all(each[key] == taken[key] for key in ("volume", "host", "environment"))
+        )
+        newest = max((each for each in alike if not each.get("isTorn")), key=lambda each: each["time"], default=taken)
+        if newest["time"] > taken["time"]:
+            command = f"node volume restore {title} --only --snapshot {newest['id'][:8]}"
+            lines.append(f"{title} has a NEWER {_describe_snapshot(newest)}, without the others: see `{command}`")
+    return lines
 
 
 def pick_rescue_snapshot(
@@ -259,13 +280,15 @@ def restore(
         lines += [f"{title} on {each['host']} gets the files of {origin}"]
         lines += ["That is of ANOTHER environment"] if source["environment"] != environment else []
         lines += [f"What it has now is kept as {each.get('name', title)}.before-…"]
-    lines += _mixed_backups_warning(_consistency_group(known, target), chosen)
-    lines += [f"These restart: {', '.join(target['users'])}"] if target["users"] else []
+    lines += mixed_backups_warning([each for each in known if each["hostId"] == target["hostId"]], chosen)
+    lines += [] if snapshot else newer_snapshot_notes(listed, chosen)
+    users = sorted({user for each in group for user in each["users"]})
+    lines += [f"These restart: {', '.join(users)}"] if users else []
     body = {"operation": "restore", "hostId": target["hostId"], "volumes": list(chosen), "isPartial": only}
     body |= {"snapshots": {title: each["id"] for title, each in chosen.items()}}
     if _confirm_plan(session, lines, body, **how):
         _run_tasks(session, [body])
-        wait_for_services(session, target["users"])
+        wait_for_services(session, users)
 
 
 def _confirm_plan(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run: bool, yes: bool) -> bool:
@@ -314,7 +337,8 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     if not chosen or (lost and not lose_data):
         way = "add --lose-data to give that up" if chosen else "`node host rm --lose-data` gives its data up"
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
-    lines += _mixed_backups_warning([each for each in known if each["hostId"] == dead.id], chosen)
+    lines += mixed_backups_warning([each for each in known if each["hostId"] == dead.id], chosen)
+    lines += newer_snapshot_notes(listed, chosen)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
     lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]

@@ -2,7 +2,13 @@
 
 import pytest
 
-from node.cli.commands.volume_backups import group_for_backup, pick_rescue_snapshot, pick_snapshots
+from node.cli.commands.volume_backups import (
+    group_for_backup,
+    mixed_backups_warning,
+    newer_snapshot_notes,
+    pick_rescue_snapshot,
+    pick_snapshots,
+)
 from node.cli.errors import CliError
 
 DB = {"volume": "db", "host": "h2"}
@@ -41,3 +47,18 @@ def test_backup_of_a_part_serves_neither_a_restore_nor_a_rescue_of_the_whole() -
     assert [pick_rescue_snapshot(SNAPSHOTS, GROUP, each, "ours") for each in GROUP] == SNAPSHOTS[2:4]
     with pytest.raises(CliError, match="no such backup of log"):
         pick_snapshots(SNAPSHOTS, GROUP, GROUP, "data3", "ours")
+
+
+@pytest.mark.parametrize(("ids", "warns"), [(["data2"], True), (["data3", "log2"], True), (["data2", "log2"], False)])
+def test_volumes_of_one_writer_from_different_times_are_named_across_groups(ids: list[str], warns: bool) -> None:
+    writers = {"data": ["db"], "log": ["db", "archiver"], "uploads": ["web"]}
+    known = [{"volume": name, "consistencyGroup": f"of {name}", "writers": own} for name, own in writers.items()]
+    chosen = {str(each["volume"]): each for each in SNAPSHOTS if each["id"] in ids}
+    assert ("data, log may not be of the same instant" in str(mixed_backups_warning(known, chosen))) == warns
+
+
+def test_newer_snapshot_that_is_passed_over_is_named() -> None:
+    listed = [each | {"mode": "paused"} for each in SNAPSHOTS]
+    (note,) = newer_snapshot_notes(listed, pick_snapshots(listed, GROUP, GROUP, None, "ours"))
+    assert "restore data --only --snapshot data3" in note
+    assert not mixed_backups_warning([DB], {"db": listed[0]})

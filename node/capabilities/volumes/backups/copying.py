@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from hashlib import sha256
 from math import inf
 from pathlib import Path
 
@@ -29,10 +30,12 @@ from node.capabilities.volumes.backups.restic import (
 )
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
 from node.capabilities.volumes.foreign import check_foreign_volumes
+from node.capabilities.volumes.plan.backups import volumes_of_other_schedules
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, Unavailable, VolumeFiles
+from node.runtime.slices import in_slices
 from node.sizes import render_size
 from node.state.resources.volumes import is_folder
 from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
@@ -94,8 +97,8 @@ class _EarlierSnapshots(msgspec.Struct):
     """The latest FLUSHED snapshot, by volume title."""
     temporary: list[str] = []
     """Precopies, and commit markers whose snapshots are all gone."""
-    torn: dict[str, list[str]] = {}
-    """The torn snapshots of scheduled backups that lack the tag TORN, by volume title."""
+    torn: dict[tuple[str, str], list[str]] = {}
+    """The torn snapshots of scheduled backups that lack the tag TORN, by volume title and series tag."""
 
 
 def _read_earlier_snapshots(listing: bytes) -> _EarlierSnapshots:
@@ -107,8 +110,9 @@ def _read_earlier_snapshots(listing: bytes) -> _EarlierSnapshots:
             found.parents[tags.get("volume", "")] = snapshot
         if PRECOPY in tags or ("commits" in tags and tags["commits"] not in backups):
             found.temporary.append(snapshot)
-        if tags.get("backup") in uncommitted and tags.keys() & {SCHEDULED, PARTIAL}:
-            found.torn.setdefault(tags.get("volume", ""), []).append(snapshot)
+        for series in tags.keys() & {SCHEDULED, PARTIAL} if tags.get("backup") in uncommitted else ():
+            tag = tag_of(series, tags[series]) if tags[series] else series
+            found.torn.setdefault((tags.get("volume", ""), tag), []).append(snapshot)
     return found
 
 
@@ -152,6 +156,8 @@ class VolumeTaskRun:
     """A description of the current step, for the caller to poll."""
     _results: list[str] = field(default_factory=list)
     _earlier: _EarlierSnapshots = field(default_factory=_EarlierSnapshots)
+    _in_other_schedules: set[str] = field(default_factory=set)
+    """The names of the volumes that other schedules of this host back up."""
     _attempt: int = 0
     """How often the containers were paused or stopped in vain."""
     _lock_wait: trio.CancelScope = field(default_factory=trio.CancelScope)
@@ -190,6 +196,7 @@ class VolumeTaskRun:
 
     async def _back_up(self) -> None:
         places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}
+        self._in_other_schedules = await in_slices(volumes_of_other_schedules(self.state, self.task))
         await self._find_earlier_snapshots()
         if self.task.command:
             await self._run_command()
@@ -301,9 +308,20 @@ class VolumeTaskRun:
     def _environment_tag(self) -> str:
         return tag_of("environment", self.state.environments[self.task.environment_id].uuid)
 
+    def _series_tag(self, volume: TaskVolume, series: str) -> str:
+        """Return the tag for SCHEDULED, PARTIAL or TORN; it names this task's set if others have the volume too.
+
+        Otherwise one schedule's retention would delete another's snapshots, and leave only a part of its backups.
+        """
+        if volume.name not in self._in_other_schedules:
+            return series
+        titles = ",".join(sorted(each.title for each in self.task.volumes))
+        return tag_of(series, sha256(titles.encode()).hexdigest()[:16])
+
     def _selection(self, volume: TaskVolume, series: str = SCHEDULED) -> tuple[str, ...]:
         """Return the options that mark the snapshots of a volume, and that find them again."""
-        tags = [TAG, tag_of("volume", volume.title), self._environment_tag, *([series] if self.task.keep else [])]
+        tags = [TAG, tag_of("volume", volume.title), self._environment_tag]
+        tags += [self._series_tag(volume, series)] if self.task.keep else []
         return "--host", self._host, "--tag", ",".join(tags)
 
     async def _save(self, volume: TaskVolume, place: Path, *options: str) -> str:
@@ -322,7 +340,8 @@ class VolumeTaskRun:
         self._results.append(f"{volume.title}: {name}, {render_size(saved.total_bytes_processed)}{warning}")
         if is_kept_separately:
             with suppress(ResticError):  # A repository that refuses this refuses to forget, too.
-                words = ("tag", "--remove", SCHEDULED, "--add", PARTIAL, saved.snapshot_id)
+                tag = partial(self._series_tag, volume)
+                words = ("tag", "--remove", tag(SCHEDULED), "--add", tag(PARTIAL), saved.snapshot_id)
                 await self.restic.run(*words, timeout=STEP_TIMEOUT)
         return PARTIAL if is_kept_separately else SCHEDULED
 
@@ -371,8 +390,11 @@ class VolumeTaskRun:
         keep = (f"--keep-{name}={count}" for name, count in self.task.keep.items())
         words = ("forget", "--quiet", "--prune", "--group-by", "host", *keep)
         try:
-            torn = self._earlier.torn.get(volume.title, ())
-            retag = ("tag", "--remove", f"{SCHEDULED},{PARTIAL}", "--add", TORN)
+            tag = partial(self._series_tag, volume)
+            torn = [
+                one for each in (SCHEDULED, PARTIAL) for one in self._earlier.torn.get((volume.title, tag(each)), ())
+            ]
+            retag = ("tag", "--remove", f"{tag(SCHEDULED)},{tag(PARTIAL)}", "--add", tag(TORN))
             for start in range(0, len(torn), MAX_SNAPSHOT_IDS):
                 await self._run_with_lock(*retag, *torn[start : start + MAX_SNAPSHOT_IDS])
             for each in (series, TORN) if torn else (series,):

@@ -27,6 +27,7 @@ from node.model import Host, RefusedError, VolumeTask, host_of_node
 from node.model.volume_backups import REPLACING
 from node.parts import Part
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
+from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.resources.volumes import is_folder
 from node.state.tables.backup_repositories import repository_of
@@ -126,7 +127,7 @@ class VolumeBackups:
 
     async def _follow_schedules(self, host: Host) -> float:
         now = self.now_ms()
-        due_at, command = next_backup(self.replica.state, host, now, self._refused) or (0, None)
+        due_at, command = await in_slices(next_backup(self.replica.state, host, now, self._refused)) or (0, None)
         if command is None or due_at > now:
             self._refused.clear()
             if (check := due_check(self.replica.state, host, now)) is not None:

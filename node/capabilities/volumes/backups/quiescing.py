@@ -19,6 +19,7 @@ from node.model import BackupMode, Container, State
 from node.model.containers import QuiesceReason
 from node.plan.host.agent_steps import Quiescence, stop_timeout_of
 from node.ports import Engine, EngineContainer, EngineError, Offload, VolumeFiles
+from node.state.resources.inherited_mounts import InheritedMounts
 from node.store.files import write_private
 
 RELEASE_TIMEOUT = 10.0
@@ -68,8 +69,13 @@ class Quiescer:
 
         These are the quiesced containers, and all others that use the volumes, even if they are new.
         """
-        rows = self.state().containers.values() if self._names else ()
-        return {row.uuid for row in rows if row.seen.external_id in self._ids() or uses_any(row, self._names)}
+        state = self.state()
+        rows, mounts = state.containers.values() if self._names else (), InheritedMounts(state)
+        users = {row.uuid for row in rows if uses_any(row, self._names)}
+        units = {row.deployment_unit for row in rows if row.uuid in users}
+        beside = (row for row in rows if row.deployment_unit in units)
+        inheriting = {row.uuid for row in beside if any(each.uuid in users for each in mounts.providers(row))}
+        return users | inheriting | {row.uuid for row in rows if row.seen.external_id in self._ids()}
 
     def quiesced(self) -> dict[str, Quiescence]:
         """Return the containers that are paused or stopped, by their ids in Docker."""

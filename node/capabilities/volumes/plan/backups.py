@@ -3,7 +3,9 @@
 node.state.rules.backups says which settings apply to a container. Times are in Unix milliseconds.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
 from zlib import crc32
 
 import msgspec
@@ -11,10 +13,11 @@ import msgspec
 from node.commands import CreateVolumeTask
 from node.model import Container, Host, State, TaskVolume, VolumeTask
 from node.model.cron import next_due
-from node.plan.leader.builder import Steps, finish
+from node.plan.leader.builder import Steps
+from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
+from node.state.resources.volumes import anonymous_data, local_data, may_lose_data, overlap, sources_of
 from node.state.rules.backups import (
     BACKUP_LABEL,
     BackupSchedule,
@@ -23,6 +26,8 @@ from node.state.rules.backups import (
     effective_settings,
     read_schedule,
 )
+from node.state.rules.databases import command_line, database_kind, runs_server
+from node.state.rules.single_writer import accepts_writers
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
@@ -41,10 +46,22 @@ LATE_MS = 3_600_000
 """A backup is overdue when the second due time after the last successful backup has passed by this much."""
 SKEW_MS = 30_000
 """A backup counts for a due time of a cron expression even if the leader's clock dates it up to this much earlier."""
+INHERITED_RANK = 2
+"""The rank of a container without backup settings of its own; see `_candidates`."""
 CHECK_INTERVAL_MS = 7 * 86_400_000
 """Time between two checks of a repository."""
 CHECK_RETRY_MS = 86_400_000
 """Time until the first check of a repository, and until the next one after a check that has not passed."""
+
+
+class Precedence(NamedTuple):
+    """A key that is greatest for the *main writers* of a volume, and less for helpers such as a log archiver."""
+
+    is_server: bool
+    """Whether the container is a known database server."""
+    is_exclusive: bool
+    """Whether it lacks a label that permits other writers."""
+    is_primary: bool
 
 
 class HostVolume(msgspec.Struct, frozen=True):
@@ -53,16 +70,18 @@ class HostVolume(msgspec.Struct, frozen=True):
     volume: TaskVolume
     host: Host
     writers: list[Container]
+    """Also the containers that mount a named volume read-only."""
+    precedences: dict[str, Precedence] = {}
+    """The precedence of each container that can write to it, by name."""
 
     @property
     def consistency_group(self) -> str:
-        """A key that the volumes share to which the same containers write, such as a database's data and its log.
+        """A key that volumes with the same main writers share, such as a database's data and its log.
 
         Such volumes fit together only as they were at one instant, so they are restored together.
         """
-        volume = self.volume
-        rows = (row for row in self.writers if volume.path or sources_of(row.launch).get(volume.name))
-        if not (owner := ",".join(sorted({row.title for row in rows}))):
+        volume, highest = self.volume, max(self.precedences.values(), default=())
+        if not (owner := ",".join(sorted(name for name, each in self.precedences.items() if each == highest))):
             owner = f"1s{volume.service_id}/{volume.number}" if volume.service_id else f":{volume.title}"
         return f"{self.host.id}-{crc32(owner.encode()):08x}"
 
@@ -77,6 +96,24 @@ def volumes_of_container(state: State, row: Container) -> tuple[TaskVolume, ...]
         else:
             found.append(_of_slot(state, service.id, slot_number(service.launch, row.number), row.sidekick, path, name))
     return tuple({each.title: each for each in found}.values())
+
+
+def _effective_volumes(
+    state: State, row: Container, providers: Iterable[Container], written: Collection[str]
+) -> tuple[TaskVolume, ...]:
+    """Return `volumes_of_container`, and those of its `providers` whose names are among the `written` ones."""
+    offered = (each for other in providers for each in volumes_of_container(state, other))
+    inherited = () if may_lose_data(row.launch) else (each for each in offered if each.name in written)
+    return tuple({each.name: each for each in (*inherited, *volumes_of_container(state, row))}.values())
+
+
+def _written_names(row: Container) -> set[str]:
+    return {*(name for name, writes in sources_of(row.launch).items() if writes), *row.anonymous_volumes.values()}
+
+
+def _precedence(row: Container) -> Precedence:
+    is_server = bool(database_kind(row.launch.image)) and runs_server(command_line(row.launch))
+    return Precedence(is_server, is_exclusive=not accepts_writers(row.launch), is_primary=not row.sidekick)
 
 
 def _of_slot(state: State, service_id: int, number: int, sidekick: str, path: str, name: str) -> TaskVolume:
@@ -103,12 +140,17 @@ def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
         )
         found |= {(host.id, each.title): HostVolume(each, host, []) for each in left}
         yield
+    mounts = InheritedMounts(state)
     for row in state.containers.values():
         if row.host_id is not None and row.host_id in hosts and row.removed is None:
-            for each in volumes_of_container(state, row):
+            written = _written_names(mounts.effective(row))
+            own = {row.title: _precedence(row)} if written else {}
+            for each in _effective_volumes(state, row, mounts.providers(row), written):
                 known = found.get((row.host_id, each.title))
-                writers = [row, *(known.writers if known and known.volume.name == each.name else ())]
-                found[row.host_id, each.title] = HostVolume(each, hosts[row.host_id], writers)
+                if known is None or known.volume.name != each.name:
+                    known = HostVolume(each, hosts[row.host_id], [])
+                precedences = known.precedences | own if each.name in written else known.precedences
+                found[row.host_id, each.title] = HostVolume(each, known.host, [row, *known.writers], precedences)
             yield
     return list(found.values())
 
@@ -140,7 +182,7 @@ class _Scheduled(msgspec.Struct, frozen=True):
 
     row: Container
     schedule: BackupSchedule | str
-    """The schedule, or the error message for invalid labels."""
+    """The schedule, or the error message for invalid or conflicting settings."""
     volumes: tuple[TaskVolume, ...]
     last: VolumeTask | None
     last_good: VolumeTask | None
@@ -188,48 +230,125 @@ def _candidates(state: State, host_id: int | None) -> Steps[list[tuple[int, Cont
             own = container_settings(row, service := state.services.get(row.service_id or 0))
             if own or row.seen.starts or service is None or service.schedule is None:
                 slots.add(slot)  # A job's run that never started leaves the backups to the run before it.
-            has_mounts = (own or row.seen.starts) and (row.launch.data_volumes or row.anonymous_volumes)
+            mounts = row.launch.data_volumes or row.anonymous_volumes or row.launch.data_volumes_from_launch_configs
+            has_mounts = (own or row.seen.starts) and mounts
             if "every" in own or (has_mounts and not row.launch.is_system and not row.launch.is_balancer):
-                found.append((0 if "every" in own else 1 if own else 2, row))
+                found.append((0 if "every" in own else 1 if own else INHERITED_RANK, row))
         yield
     return sorted(found, key=lambda each: each[0])
+
+
+class _BackupSet(NamedTuple):
+    """The volumes that a container's schedule backs up at one instant."""
+
+    rank: int
+    """See `_candidates`."""
+    row: Container
+    precedence: Precedence
+    settings: dict[str, str]
+    volumes: tuple[TaskVolume, ...]
+    written: set[str]
+    """The names of those that the container can write to."""
+
+    @classmethod
+    def of(cls, state: State, rank: int, row: Container, mounts: InheritedMounts) -> "_BackupSet":
+        """Return a container's set. A helper leaves the volumes that it inherits to their provider.
+
+        So does a sidekick that is no database server, if the provider has backup labels.
+        """
+        precedence, written = _precedence(row), _written_names(mounts.effective(row))
+        providers = [each for each in mounts.providers(row) if _precedence(each) <= precedence]
+        if row.sidekick and not precedence.is_server:
+            providers = [each for each in providers if not container_settings(each, None)]
+        volumes = _effective_volumes(state, row, providers, written)
+        return cls(rank, row, precedence, _settings_of(state, row), volumes, written & {each.name for each in volumes})
+
+    def leaves_to(self, other: "_BackupSet", name: str) -> bool:
+        """Whether only `other` backs up a common volume: if its rank is lower, and this is a reader or its helper."""
+        is_helper = name in other.written and self.precedence < other.precedence
+        return other.rank < self.rank and (name not in self.written or is_helper)
+
+    def makes_needless(self, other: "_BackupSet") -> bool:
+        """Whether this set has all volumes of `other`, and either has the same settings or overrides inherited ones.
+
+        The set of a helper or a reader does not override that of a main writer.
+        """
+        is_replica = self.row.service_id == (other.row.service_id or 0) and self.row.sidekick == other.row.sidekick
+        is_same = self.settings == other.settings and (is_replica or not other.settings["command"])
+        is_helper = self.precedence < other.precedence or not other.written <= self.written
+        overrides = self.rank < other.rank == INHERITED_RANK and not is_helper
+        return (is_same or overrides) and {each.name for each in other.volumes} <= {each.name for each in self.volumes}
+
+
+def _backup_sets(state: State, host_id: int | None) -> Steps[list[_BackupSet]]:
+    """Return the backup sets of one host, or of all, by rank.
+
+    A main writer's set has all the volumes that it writes to, even if other sets have some of them.
+    """
+    mounts, wanted = InheritedMounts(state), []
+    for rank, row in (yield from _candidates(state, host_id)):
+        if _settings_of(state, row).get("every", "never") != "never":
+            wanted.append(_BackupSet.of(state, rank, row, mounts))
+        yield
+    wanted.sort(key=lambda each: (-each.rank, len(each.volumes), len(each.written), each.precedence), reverse=True)
+    found, first_by_host = [], defaultdict[int | None, dict[str, _BackupSet]](dict)
+    for each in wanted:
+        first = first_by_host[each.row.host_id]
+        volumes = (one for one in each.volumes if not each.leaves_to(first.get(one.name, each), one.name))
+        own = each._replace(volumes=tuple(volumes))
+        earlier = {first[one.name].row.id: first[one.name] for one in own.volumes if one.name in first}
+        if (own.volumes or own.rank == 0) and not any(other.makes_needless(own) for other in earlier.values()):
+            found.append(own)
+            first |= {one.name: own for one in own.volumes if one.name not in first}
+        yield
+    return found
+
+
+def volumes_of_other_schedules(state: State, task: VolumeTask) -> Steps[set[str]]:
+    """Return the names of the volumes that the host of `task` has in other backup sets, or with other settings."""
+    own, names, settings = backup_key(task.host_id, task.volumes), set[str](), None
+    for each in (yield from _backup_sets(state, task.host_id)):
+        if backup_key(task.host_id, each.volumes) == own and settings in (None, each.settings):
+            settings = each.settings
+        else:
+            names.update(volume.name for volume in each.volumes)
+        yield
+    return names
 
 
 def _scheduled(state: State, host_id: int | None = None) -> Steps[list[_Scheduled]]:
     """Return the backup schedules of one host, or of all.
 
-    A volume with several writers is left to those of the lowest rank, so that an inherited `keep` never deletes
-    snapshots that another service keeps.
+    The same volumes can have only one schedule. The first applies, and another container's own settings are an error.
     """
     tasks: dict[BackupKey, list[VolumeTask]] = {}
     for task in state.volume_tasks.values():
         if task.keep:
             tasks.setdefault(backup_key(task.host_id, task.volumes), []).append(task)
-    found, ranks = dict[object, _Scheduled](), dict[object, int]()
-    for rank, row in (yield from _candidates(state, host_id)):
+    found, first_by_key = [], dict[BackupKey, _BackupSet]()
+    for wanted in (yield from _backup_sets(state, host_id)):
         yield
-        if _settings_of(state, row).get("every", "never") == "never":
-            continue
-        written = volumes_of_container(state, row)
-        volumes = tuple(each for each in written if ranks.setdefault((row.host_id, each.name), rank) == rank)
-        if volumes or rank == 0:
-            key = backup_key(row.host_id or 0, volumes)
-            own = sorted(tasks.get(key, ()), key=lambda each: -each.id)
-            good = next((each for each in own if each.finished is not None and not each.has_failed), None)
-            entry = _Scheduled(row, schedule_of(state, row), volumes, next(iter(own), None), good)
-            found.setdefault(key if volumes else row.id, entry)
-    return list(found.values())
+        key, schedule = backup_key(wanted.row.host_id or 0, wanted.volumes), schedule_of(state, wanted.row)
+        if wanted.volumes and (first := first_by_key.setdefault(key, wanted)) is not wanted:
+            if wanted.rank == INHERITED_RANK or first.makes_needless(wanted):
+                continue
+            schedule = f"its settings are ignored, as {first.row.title} has others for the same volumes: keep only one"
+        own = sorted(tasks.get(key, ()), key=lambda each: -each.id)
+        good = next((each for each in own if each.finished is not None and not each.has_failed), None)
+        found.append(_Scheduled(wanted.row, schedule, wanted.volumes, next(iter(own), None), good))
+    return found
 
 
 def next_backup(
     state: State, host: Host, now: int, skipped: Collection[int] = ()
-) -> tuple[int, CreateVolumeTask] | None:
+) -> Steps[tuple[int, CreateVolumeTask] | None]:
     """Return (due time, command) for a host's next scheduled backup, or None if there is none.
 
     The containers with the ids `skipped` are left out. The caller must fill in the command's `uuid`.
     """
     found = []
-    for each in () if state.cluster.is_paused else finish(_scheduled(state, host.id)):
+    for each in () if state.cluster.is_paused else (yield from _scheduled(state, host.id)):
+        yield
         if isinstance(schedule := each.schedule, str) or not each.volumes or each.row.id in skipped:
             continue
         if blocking_claim(host, (volume.name for volume in each.volumes), "backup"):

@@ -33,6 +33,7 @@ const words = speak(
     replaces: (name: string, host: string, time: string) => `${name} on ${host} goes back to its files of ${time}.`,
     kept: (name: string) => `What it has now is kept as ${name}.before-…`,
     restarts: (names: string) => `These restart: ${names}`,
+    left: (names: string) => `Not restored: ${names}. Volumes of different times corrupt a database that spans them.`,
     isLive: "This snapshot was taken live, so it is not crash-consistent: a database in it may be corrupt.",
     isTorn: "This snapshot is torn: its backup has not finished, so files may be missing.",
     isForeign: "This snapshot is of ANOTHER environment.",
@@ -58,6 +59,7 @@ const words = speak(
     replaces: (name: string, host: string, time: string) => `${host} 上的 ${name} 将恢复为 ${time} 的文件。`,
     kept: (name: string) => `现有数据会保留为 ${name}.before-…`,
     restarts: (names: string) => `以下将重启：${names}`,
+    left: (names: string) => `不会恢复：${names}。时间点不同的卷会损坏跨越这些卷的数据库。`,
     isLive: "此快照是在容器运行时生成的，不具备崩溃一致性：其中的数据库可能已损坏。",
     isTorn: "此快照不完整：其备份没有完成，可能缺少文件。",
     isForeign: "此快照来自另一个环境。",
@@ -66,7 +68,9 @@ const words = speak(
 );
 
 /** `volume` is what snapshots call it, `name` what Docker does. */
-type Known = Readonly<Record<"volume" | "name" | "hostId" | "host" | "consistencyGroup", string> & { users: string[] }>;
+type Known = Readonly<
+  Record<"volume" | "name" | "hostId" | "host" | "consistencyGroup", string> & Record<"users" | "writers", string[]>
+>;
 type Snapshot = Readonly<
   Record<"id" | "host" | "mode" | "environment" | "volume" | "backup", string> & { time: number; isTorn: boolean }
 >;
@@ -101,11 +105,16 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
     value?.volumes.filter((each) => each !== known && each.consistencyGroup === known.consistencyGroup) ?? [];
   if (what === "restore") {
     const isPerHost = !!value?.volumes.some((each) => each !== known && each.volume === known.volume);
+    const writers = new Set([known, ...others].flatMap((each) => each.writers));
+    const left = (value?.volumes ?? [])
+      .filter((each) => each.hostId === known.hostId && each.consistencyGroup !== known.consistencyGroup)
+      .filter((each) => each.writers.some((writer) => writers.has(writer)));
     return (
       <Restore
         url={repository.actions["snapshots"]}
         known={known}
         others={others}
+        left={left.map((each) => each.volume)}
         isPerHost={isPerHost}
         onClose={onClose}
       />
@@ -132,13 +141,16 @@ interface RestoreProps {
   readonly known: Known;
   /** The other volumes of the same containers, which are restored from the same backup. */
   readonly others: readonly Known[];
+  /** The volumes that these containers also write to, and that are not restored. */
+  readonly left: readonly string[];
   /** Whether other hosts have other data under the same name. */
   readonly isPerHost: boolean;
   readonly onClose: () => void;
 }
 
-function Restore({ url, known, others, isPerHost, onClose }: RestoreProps) {
-  const { volume, hostId, host, users } = known;
+function Restore({ url, known, others, left, isPerHost, onClose }: RestoreProps) {
+  const { volume, hostId, host } = known;
+  const users = [...new Set([known, ...others].flatMap((each) => each.users))];
   const [id, setId] = useState("");
   const { value, error } = useLoaded<{ snapshots: Snapshot[] }>(url, [], (path) =>
     post(path, others.length > 0 ? {} : { volume }),
@@ -195,6 +207,7 @@ function Restore({ url, known, others, isPerHost, onClose }: RestoreProps) {
             </p>
           ))}
           {users.length > 0 && <p>{words.restarts(users.join(", "))}</p>}
+          {left.length > 0 && <p class="problem">{words.left(left.join(", "))}</p>}
           {chosen.mode === "live" && <p class="problem">{words.isLive}</p>}
           {chosen.isTorn && <p class="problem">{words.isTorn}</p>}
           {!isOurs(chosen) && <p class="problem">{words.isForeign}</p>}

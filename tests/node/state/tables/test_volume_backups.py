@@ -21,6 +21,7 @@ from node.capabilities.volumes.plan.backups import (
     due_check,
     next_backup,
     volumes_in,
+    volumes_of_other_schedules,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State, TaskVolume
 from node.model.sealing import copy_key, seal_secret
@@ -189,7 +190,9 @@ def test_a_schedule_is_kept_tried_again_and_missed() -> None:
     replica = with_database(**{"corral.backup": "6h", "corral.backup.keep": "daily=7", "corral.backup.mode": "paused"})
 
     def run_next(state: str) -> int:
-        due_at, command = next_backup(replica.state, replica.state.hosts[1], replica.now) or pytest.fail("none is due")
+        due_at, command = finish(next_backup(replica.state, replica.state.hosts[1], replica.now)) or pytest.fail(
+            "none is due"
+        )
         waited, replica.now = due_at - replica.now, due_at
         assert (command.keep, command.mode, command.volumes) == ({"daily": 7}, "paused", (DB,))
         replica.apply(command)
@@ -206,8 +209,11 @@ def test_a_schedule_is_kept_tried_again_and_missed() -> None:
     assert "shop_db_1 on h1: the last one has failed: no space left" in alarms()
     assert run_next("done") == RETRY_MS
     assert not alarms()
-    assert next_backup(replica.state, replica.state.hosts[2], replica.now) is None
-    assert next_backup(replica.state, replace(replica.state.hosts[1], outdated_volumes=("db",)), replica.now) is None
+    assert finish(next_backup(replica.state, replica.state.hosts[2], replica.now)) is None
+    assert (
+        finish(next_backup(replica.state, replace(replica.state.hosts[1], outdated_volumes=("db",)), replica.now))
+        is None
+    )
     replica.apply(c.RemoveBackupRepository(id=1))
     assert "no repository" in alarms()
 
@@ -222,7 +228,7 @@ def test_a_wrong_label_is_an_alarm_and_deletes_nothing(name: str, value: str) ->
     for command in (created, c.UpdateService(id=1, backup=settings), c.SetBackupSchedule(id=1, backup=settings)):
         with pytest.raises(RefusedError, match="the backup setting"):
             replica.apply(command)
-    assert next_backup(replica.state, replica.state.hosts[1], replica.now) is None
+    assert finish(next_backup(replica.state, replica.state.hosts[1], replica.now)) is None
     (found,) = filter(None, problems_of_volume_backups(replica.state, replica.now))
     assert f"a label corral.backup is wrong: the backup setting '{name[1:] or 'every'}'" in found.what
     assert found.environment_id == 5
@@ -231,7 +237,7 @@ def test_a_wrong_label_is_an_alarm_and_deletes_nothing(name: str, value: str) ->
 def due_backups(replica: FakeReplica) -> dict[str, dict[str, int]]:
     """Return the retention policy of each backup that h1 has scheduled, by its volumes."""
     found, skipped = {}, list[int]()
-    while due := next_backup(replica.state, replica.state.hosts[1], replica.now, skipped):
+    while due := finish(next_backup(replica.state, replica.state.hosts[1], replica.now, skipped)):
         found[" ".join(each.name for each in due[1].volumes)] = due[1].keep
         skipped.append(due[1].container_id)
     return found
@@ -262,8 +268,15 @@ def test_the_schedule_of_the_environment_applies_unless_a_service_says_otherwise
 def test_mounting_a_volume_does_not_put_it_under_the_retention_of_the_environment() -> None:
     replica = with_database(**{"corral.backup.keep": "100"})
     replica.apply(c.SetBackupSchedule(id=1, backup={"every": "6h", "keep": "1"}))
-    state = with_service(replica.state, "other", launch=launch(data_volumes=("db:/db", "own:/own")))
-    assert due_backups(FakeReplica(settled(state))) == {"db": {"last": 100}, "own": {"last": 1}}
+    reader, writer = (
+        FakeReplica(settled(with_service(replica.state, "other", launch=launch(data_volumes=(mount, "own:/own")))))
+        for mount in ("db:/db:ro", "db:/db")
+    )
+    assert due_backups(reader) == {"db": {"last": 100}, "own": {"last": 1}}
+    # A writer needs both volumes of one instant, so its snapshots get a retention series of their own.
+    assert due_backups(writer) == {"db": {"last": 100}, "db own": {"last": 1}}
+    writer.apply(task(volumes=(DB, TaskVolume(title="own", name="own"))))
+    assert finish(volumes_of_other_schedules(writer.state, writer.state.volume_tasks[1])) == {"db"}
 
 
 def test_a_command_runs_only_in_the_container_for_which_it_was_given() -> None:
@@ -290,11 +303,11 @@ def test_backups_by_cron_are_due_at_its_times_and_overdue_after_the_second() -> 
     replica.apply(c.UpdateService(id=1, backup={"every": "0 12 * * MON,TUE Europe/Berlin"}))
     monday_noon = 4 * day + 11 * HOUR  # 1970 began on a Thursday.
     replica.now = monday_noon - 5000  # The leader's clock is behind that of the host.
-    _, command = next_backup(replica.state, replica.state.hosts[1], replica.now) or (0, task())
+    _, command = finish(next_backup(replica.state, replica.state.hosts[1], replica.now)) or (0, task())
     replica.apply(replace(command, uuid="0123456789"))
     for step in ("running", "done"):
         report(replica, step)
-    assert next_backup(replica.state, replica.state.hosts[1], replica.now) == (monday_noon + day, command)
+    assert finish(next_backup(replica.state, replica.state.hosts[1], replica.now)) == (monday_noon + day, command)
     assert not any(problems_of_volume_backups(replica.state, monday_noon + 7 * day + LATE_MS))
     assert any(problems_of_volume_backups(replica.state, monday_noon + 7 * day + LATE_MS + 1))
 
@@ -303,11 +316,14 @@ def test_backups_go_on_when_their_cron_expression_has_no_further_due_time() -> N
     replica = with_database()
     replica.apply(c.UpdateService(id=1, backup={"every": "0 0 1 1 *"}))
     replica.now = 253_400_000_000_000  # December 9999 stands in for a change of rules: the calendar has no next year.
-    _, command = next_backup(replica.state, replica.state.hosts[1], replica.now) or (0, task())
+    _, command = finish(next_backup(replica.state, replica.state.hosts[1], replica.now)) or (0, task())
     replica.apply(replace(command, uuid="0123456789"))
     for step in ("running", "done"):
         report(replica, step)
-    assert next_backup(replica.state, replica.state.hosts[1], replica.now) == (replica.now + FALLBACK_MS, command)
+    assert finish(next_backup(replica.state, replica.state.hosts[1], replica.now)) == (
+        replica.now + FALLBACK_MS,
+        command,
+    )
 
 
 @pytest.mark.parametrize("kind", [c.SetBackupSchedule, c.UpdateService])
@@ -380,17 +396,17 @@ def test_no_restore_replaces_the_repository(name: str) -> None:
 def test_a_scheduled_backup_waits_for_a_move_from_its_first_step() -> None:
     replica = with_database(**{"corral.backup": "1h"})
     replica.apply(c.MoveVolume(uuid="move", host_id=1, target_id=2, volumes=("db",)))
-    assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is None
+    assert finish(next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR)) is None
     with pytest.raises(RefusedError, match="db is being moved"):
         replica.apply(task())
     replica.apply(c.CancelVolumeMove(host_id=1, uuid="move"))
-    assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is not None
+    assert finish(next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR)) is not None
 
 
 def test_a_scheduled_backup_waits_while_an_upgrade_judges_its_containers() -> None:
     replica = with_database(**{"corral.backup": "1h"})
     replica.apply(c.UpgradeService(id=1, launch=replica.state.services[1].launch, roll_back_after_ms=60_000))
-    assert next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR) is None
+    assert finish(next_backup(replica.state, replica.state.hosts[1], replica.now + HOUR)) is None
 
 
 def test_a_backup_that_has_begun_does_not_stand_in_for_a_later_request() -> None:

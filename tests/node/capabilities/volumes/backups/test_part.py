@@ -36,8 +36,10 @@ from node.plan.host.spec import render_spec
 from node.ports import EngineError, EngineVolume, MountingContainer
 from node.runtime.processes import open_program
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import node_id
+from tests.fakes.states import node_id, with_service
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
+from tests.node.capabilities.volumes.test_backup_sets import HOURLY, environment, with_provider, writing
+from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
 
 pytestmark = [
@@ -512,3 +514,24 @@ async def test_foreign_volume_is_backed_up_and_restored_only_if_it_was_adopted(s
         for operation in ("backup", "restore"):
             assert "outside Corral" in (await site.does(operation=operation, mode="paused", volumes=(other,))).message
     assert site.rows("portainer") == 0
+
+
+async def test_the_agent_is_kept_from_a_container_that_inherits_held_data(site: Site) -> None:
+    site.replica = FakeReplica(state := environment([with_provider()]))
+    quiescer = site.quiescer()
+    async with quiescer.holding(["wal"], "stopped", "restore"):
+        assert {row.uuid for row in state.containers.values() if row.service_id == 2} <= set(quiescer.held())
+
+
+async def test_retention_of_one_schedule_leaves_the_backups_of_another_whole(site: Site) -> None:
+    state = with_service(site.replica.state, "server", scale=1, **writing("data", "wal", **HOURLY))
+    state = with_service(state, "archiver", scale=1, **writing("wal", labels={"corral.backup": "2h"}))
+    site.replica = FakeReplica(settled(state))
+    site.replica.now = site.replica.state.last_at
+    data, wal = (replace(DB, title=each, name=each) for each in ("data", "wal"))
+    async with site.daemon():
+        for each in ((data, wal), (wal,), (wal,)):
+            assert not (await site.does(volumes=each, keep={"last": 1})).has_failed
+    latest, *whole = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+    assert (latest.volume, sorted(each.volume for each in whole)) == ("wal", ["data", "wal"])
+    assert whole[0].backup == whole[1].backup

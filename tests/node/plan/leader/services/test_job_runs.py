@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.volumes.plan.backups import FIRST_MS, next_backup
 from node.model import MAX_RUNS, Confinement, Container, Domain, JobRun, RefusedError, Schedule, Service, Sidekick
+from node.plan.leader.builder import finish
 from node.plan.leader.rounds import ClusterView
 from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL
@@ -209,7 +210,7 @@ def test_first_backup_of_a_job_is_not_put_off_by_each_new_container() -> None:
     cluster = Cluster(data_volumes=("rows:/rows",), labels={"corral.backup": "1d"})
     cluster.now += HOUR // 2
     cluster.run(0)
-    due, _ = next_backup(cluster.state, cluster.state.hosts[1], cluster.now) or (0, None)
+    due, _ = finish(next_backup(cluster.state, cluster.state.hosts[1], cluster.now)) or (0, None)
     assert due == cluster.job.created + FIRST_MS
 
 
@@ -286,4 +287,4 @@ def test_run_that_could_not_start_leaves_the_job_in_the_backups_of_its_environme
         report = c.Observation(container_id=row.id, seen=seen)
         cluster.apply(c.ReportContainers(node=node_id(row.host_id or 0), observations=(report,)))
         cluster.wait(0)
-        assert next_backup(cluster.state, cluster.state.hosts[row.host_id or 0], cluster.now) is not None
+        assert finish(next_backup(cluster.state, cluster.state.hosts[row.host_id or 0], cluster.now)) is not None

@@ -1,0 +1,113 @@
+"""A database's volumes are backed up at one instant and restored together, whoever else writes to one of them."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from node.capabilities.volumes.plan.backups import (
+    FIRST_MS,
+    failing_backups,
+    next_backup,
+    volumes_in,
+    volumes_of_other_schedules,
+)
+from node.commands import CreateVolumeTask
+from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State
+from node.plan.leader.builder import finish
+from tests.fakes.states import done, launch, with_service
+from tests.node.plan.leader.services.test_recovery import settled
+from tests.node.state.tables.test_volume_backups import with_database
+
+POSTGRES = {"image_uuid": "docker:postgres:17"}
+HOURLY = {"labels": {"corral.backup": "1h"}}
+
+
+def writing(*volumes: str, **fields: Any) -> dict[str, Any]:
+    return {"launch": launch(data_volumes=tuple(f"{each}:/{each}" for each in volumes), requested_host_id=1, **fields)}
+
+
+def with_provider(**fields: Any) -> dict[str, Any]:
+    sidekick = Sidekick(name="logs", **writing("wal", **fields))
+    return writing("data", data_volumes_from_launch_configs=("logs",)) | {"sidekicks": (sidekick,)}
+
+
+def environment(services: list[dict[str, Any]]) -> State:
+    """These services on h1, in an environment with a daily schedule."""
+    state = with_database(**{"corral.backup": "never"}).state
+    for number, fields in enumerate(services):
+        state = with_service(state, f"s{number}", scale=1, **fields)
+    repositories = {key: replace(row, backup={"every": "1d"}) for key, row in state.backup_repositories.items()}
+    return replace(settled(state), backup_repositories=repositories)
+
+
+def backups_of(state: State) -> list[CreateVolumeTask]:
+    found = dict[int, CreateVolumeTask]()
+    while due := finish(next_backup(state, state.hosts[1], state.last_at + FIRST_MS, skipped=found)):
+        found[due[1].container_id] = due[1]
+    return list(found.values())
+
+
+def names_in(backup: CreateVolumeTask) -> str:
+    return " ".join(sorted(each.name for each in backup.volumes))
+
+
+@pytest.mark.parametrize(
+    ("services", "other_sets"),
+    [
+        ([with_provider()], []),
+        ([writing("data", "wal", **POSTGRES, **HOURLY), writing("old", "wal")], ["old"]),
+        ([with_provider(**HOURLY)], ["wal"]),
+        ([writing("data", "wal", **POSTGRES), writing("wal")], []),
+        ([writing("data", "wal", **POSTGRES), writing("wal", **HOURLY)], ["wal"]),
+        ([writing("data", "wal", **POSTGRES, **HOURLY), writing("wal")], []),
+        ([writing("data", "wal", **POSTGRES), writing("old", "spool", "wal")], ["old spool wal"]),
+        ([writing("data", "wal"), writing("old", "wal", labels={"corral.volumes": "shared"})], ["old wal"]),
+    ],
+)
+def test_second_writer_does_not_separate_data_and_log(services: list[dict[str, Any]], other_sets: list[str]) -> None:
+    state = environment(services)
+    assert sorted(map(names_in, backups_of(state))) == ["data wal", *other_sets]
+    groups = {each.volume.name: each.consistency_group for each in finish(volumes_in(state, DEFAULT_ENVIRONMENT_ID))}
+    assert {name for name, group in groups.items() if group == groups["data"]} == {"data", "wal"}
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        [writing(each, "dumps", **POSTGRES) for each in ("one", "two")],
+        [writing("one"), writing("two"), writing("one", "two", "browser")],
+    ],
+)
+def test_common_volume_or_helper_does_not_tie_two_services_together(services: list[dict[str, Any]]) -> None:
+    volumes = finish(volumes_in(environment(services), DEFAULT_ENVIRONMENT_ID))
+    assert len({each.consistency_group for each in volumes}) == len(volumes) == 4
+
+
+@pytest.mark.parametrize("own", [{}, {"corral.backup": "1h", "corral.backup.keep": "90"}, {"corral.backup": "never"}])
+@pytest.mark.parametrize("listed", [(), ("dumps",), ("data", "dumps")])
+def test_schedule_of_a_helper_never_weakens_that_of_the_database(own: dict[str, str], listed: tuple[str, ...]) -> None:
+    weak = {"corral.backup": "7d", "corral.backup.keep": "1", "corral.backup.mode": "live"}
+    helper = Sidekick(name="dump", **writing(*listed, labels=weak, data_volumes_from_launch_configs=("s0",)))
+    server = writing("data", labels=own, **POSTGRES)
+    backups = [
+        each for each in backups_of(environment([server | {"sidekicks": (helper,)}])) if names_in(each) == "data"
+    ]
+    assert [(each.mode, each.keep) for each in backups] == [
+        (each.mode, each.keep) for each in backups_of(environment([server]))
+    ]
+
+
+def test_second_schedule_for_the_same_volumes_is_reported_and_deletes_no_history() -> None:
+    daily = {"corral.backup": "1d", "corral.backup.command": "dump"}
+    state = environment([writing("data", labels=daily, **POSTGRES), writing("data", **HOURLY)])
+    (backup,), (problem,) = backups_of(state), filter(None, failing_backups(state, state.last_at))
+    assert (backup.command, "are ignored, as shop_s0_1" in problem[1]) == ("dump", True)
+    state = done(state, replace(backup, uuid="task"))
+    assert finish(volumes_of_other_schedules(state, state.volume_tasks[1])) == {"data"}
+
+
+def test_sidekick_does_not_back_up_what_its_provider_excludes() -> None:
+    helper = Sidekick(name="proxy", **writing(data_volumes_from_launch_configs=("s0",)))
+    primary = writing("data", labels={"corral.volumes": "shared", "corral.backup": "never"})
+    assert not backups_of(environment([primary | {"sidekicks": (helper,)}]))
