@@ -8,6 +8,8 @@ never becomes a second home. If the hosts' replies leave the home in doubt, the 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from node import commands as c
 from node.api.calls.call import Call
 from node.http.server.errors import ApiError
@@ -31,7 +33,7 @@ from node.state.resources.volumes import (
     untracked_source,
 )
 from node.state.rules.affinity import allows_host, is_global, pinned_host
-from node.state.rules.databases import untracked_data_directory
+from node.state.rules.databases import inherits_disposable_data, untracked_data_directory
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
@@ -110,6 +112,13 @@ def _follows_data(launches: Sequence[LaunchConfig]) -> bool:
 
 
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
+    """Return a service's unit; raise ApiError if one container's label would give up another's database."""
+    if inherits_disposable_data(config.launch, config.sidekicks):
+        raise ApiError(
+            "InvalidOption",
+            f"a database in {name[:MAX_NAME]} has `volumes_from` a container with {MOVE_LABEL}=always, whose data is"
+            " neither kept nor backed up: remove that label, or give it to the database too if its data is disposable",
+        )
     return _Unit(stack.environment_id, f"{stack.name}/{name}", effective_launches(config.launch, config.sidekicks))
 
 
@@ -121,7 +130,10 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            yield _unit_of(state.stacks[service.stack_id], service.name, command)
+            named = {each.name.lower() for each in command.sidekicks}
+            unchanged = (each for each in service.sidekicks if each.name.lower() not in named)
+            whole = replace(command, sidekicks=(*command.sidekicks, *unchanged))
+            yield _unit_of(state.stacks[service.stack_id], service.name, whole)
         case c.CreateStack():
             yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):

@@ -95,10 +95,10 @@ def _with_consistency(
 
 
 async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[str]) -> None:
-    """Raise ApiError if a restore of `titles` would leave out a volume of their consistency groups."""
-    groups = {each.volume.title: each.consistency_group async for each in with_checkpoints(volumes)}
-    restored = {groups[title] for title in titles if title in groups}
-    if left := [title for title, group in groups.items() if group in restored and title not in titles]:
+    """Raise ApiError if a restore of `titles` would leave out a volume of their consistency groups or writers."""
+    ties = {each.volume.title: {each.consistency_group, *each.precedences} async for each in with_checkpoints(volumes)}
+    restored = {each for title in titles for each in ties.get(title, ())}
+    if left := [title for title, own in ties.items() if title not in titles and not restored.isdisjoint(own)]:
         danger = f"the same containers write to {left[0]}, and volumes of different times corrupt a database"
         raise ApiError("Conflict", f"{danger}: restore them together, or confirm this", field="isPartial")
 

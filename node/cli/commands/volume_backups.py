@@ -79,7 +79,7 @@ def _latest(
 
 
 def mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
-    """Return a warning unless the `chosen` snapshots, by volume, restore each affected container from one backup.
+    """Return a warning for each container to which the `chosen` snapshots, by volume, give data of several times.
 
     `known` lists the volumes of one host. Consistency groups are checked too, since their containers may be gone.
     """
@@ -87,11 +87,12 @@ def mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> 
     for each in known:
         for key in filter(None, (each.get("consistencyGroup"), *each.get("writers", ()))):  # Corral 0.4 has neither.
             related[key].append(each["volume"])
-    for titles in related.values():
+    mixed = []
+    for titles in dict.fromkeys(map(tuple, related.values())):
         backups = {chosen[title].get("backup") or title if title in chosen else None for title in titles}
         if len(backups) > 1:
-            return [f"{', '.join(titles)} may not be of the same instant, which corrupts a database that spans them"]
-    return []
+            mixed.append(", ".join(titles))
+    return [f"{each} may not be of the same instant, which corrupts a database that spans them" for each in mixed]
 
 
 def newer_snapshot_notes(snapshots: Sequence[Json], chosen: Mapping[str, Json]) -> list[str]:
@@ -104,7 +105,7 @@ def newer_snapshot_notes(snapshots: Sequence[Json], chosen: Mapping[str, Json]) 
         newest = max((each for each in alike if not each.get("isTorn")), key=lambda each: each["time"], default=taken)
         if newest["time"] > taken["time"]:
             command = f"node volume restore {title} --only --snapshot {newest['id'][:8]}"
-            lines.append(f"{title} has a NEWER {_describe_snapshot(newest)}, without the others: see `{command}`")
+            lines.append(f"{title} has a NEWER {_describe_snapshot(newest)}: if it stands alone, use `{command}`")
     return lines
 
 
@@ -280,12 +281,13 @@ def restore(
         lines += [f"{title} on {each['host']} gets the files of {origin}"]
         lines += ["That is of ANOTHER environment"] if source["environment"] != environment else []
         lines += [f"What it has now is kept as {each.get('name', title)}.before-…"]
-    lines += mixed_backups_warning([each for each in known if each["hostId"] == target["hostId"]], chosen)
+    mixed = mixed_backups_warning([each for each in known if each["hostId"] == target["hostId"]], chosen)
+    lines += mixed
     lines += [] if snapshot else newer_snapshot_notes(listed, chosen)
     users = sorted({user for each in group for user in each["users"]})
     lines += [f"These restart: {', '.join(users)}"] if users else []
-    body = {"operation": "restore", "hostId": target["hostId"], "volumes": list(chosen), "isPartial": only}
-    body |= {"snapshots": {title: each["id"] for title, each in chosen.items()}}
+    body = {"operation": "restore", "hostId": target["hostId"], "volumes": list(chosen)}
+    body |= {"isPartial": only or bool(mixed), "snapshots": {title: each["id"] for title, each in chosen.items()}}
     if _confirm_plan(session, lines, body, **how):
         _run_tasks(session, [body])
         wait_for_services(session, users)

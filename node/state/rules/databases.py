@@ -4,11 +4,12 @@ The rules against a second server on the same data rest on this, for the cluster
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from posixpath import normpath
 
-from node.model import LaunchConfig
+from node.model import LaunchConfig, Sidekick
 from node.model.images import split_image
+from node.state.resources.inherited_mounts import provider_names
 from node.state.resources.volumes import is_folder, is_system_path, is_within, may_lose_data, mounts_with_targets
 
 MAX_COMMAND_CHARS = 2048
@@ -69,6 +70,19 @@ def server_in(command: str) -> str | None:
 def runs_server(command: str) -> bool:
     """Whether a command line for a database's image is empty, only adds options, or names the server."""
     return not command or command.startswith("-") or server_in(command) is not None
+
+
+def is_known_server(launch: LaunchConfig) -> bool:
+    """Whether a container runs the server of a common database's image."""
+    return database_kind(launch.image) is not None and runs_server(command_line(launch))
+
+
+def inherits_disposable_data(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> bool:
+    """Whether a database server of a unit must keep its data, but has `volumes_from` a container that may lose it."""
+    unit = {"": launch} | {each.name: each.launch for each in sidekicks}
+    inheriting = (each for each in unit.values() if each.data_volumes_from_launch_configs and not may_lose_data(each))
+    servers = filter(is_known_server, inheriting)
+    return any(may_lose_data(unit[name]) for each in servers for name in provider_names(each, unit))
 
 
 def may_run_server(command: str) -> bool:

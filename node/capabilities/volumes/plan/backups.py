@@ -17,7 +17,7 @@ from node.plan.leader.builder import Steps
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import anonymous_data, local_data, may_lose_data, overlap, sources_of
+from node.state.resources.volumes import anonymous_data, has_local_data, local_data, may_lose_data, overlap, sources_of
 from node.state.rules.backups import (
     BACKUP_LABEL,
     BackupSchedule,
@@ -26,7 +26,7 @@ from node.state.rules.backups import (
     effective_settings,
     read_schedule,
 )
-from node.state.rules.databases import command_line, database_kind, runs_server
+from node.state.rules.databases import is_known_server
 from node.state.rules.single_writer import accepts_writers
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
@@ -112,8 +112,9 @@ def _written_names(row: Container) -> set[str]:
 
 
 def _precedence(row: Container) -> Precedence:
-    is_server = bool(database_kind(row.launch.image)) and runs_server(command_line(row.launch))
-    return Precedence(is_server, is_exclusive=not accepts_writers(row.launch), is_primary=not row.sidekick)
+    return Precedence(
+        is_known_server(row.launch), is_exclusive=not accepts_writers(row.launch), is_primary=not row.sidekick
+    )
 
 
 def _of_slot(state: State, service_id: int, number: int, sidekick: str, path: str, name: str) -> TaskVolume:
@@ -252,20 +253,20 @@ class _BackupSet(NamedTuple):
 
     @classmethod
     def of(cls, state: State, rank: int, row: Container, mounts: InheritedMounts) -> "_BackupSet":
-        """Return a container's set. A helper leaves the volumes that it inherits to their provider.
+        """Return a container's set, with the volumes that it inherits from others than a database server.
 
-        So does a sidekick that is no database server, if the provider has backup labels.
+        A sidekick that is no such server, and has all its data from one provider, leaves the backups to that.
         """
         precedence, written = _precedence(row), _written_names(mounts.effective(row))
-        providers = [each for each in mounts.providers(row) if _precedence(each) <= precedence]
-        if row.sidekick and not precedence.is_server:
-            providers = [each for each in providers if not container_settings(each, None)]
+        providers = [each for each in mounts.providers(row) if precedence.is_server or not is_known_server(each.launch)]
+        if row.sidekick and not precedence.is_server and len(providers) == 1 and not has_local_data(row):
+            providers = []
         volumes = _effective_volumes(state, row, providers, written)
         return cls(rank, row, precedence, _settings_of(state, row), volumes, written & {each.name for each in volumes})
 
     def leaves_to(self, other: "_BackupSet", name: str) -> bool:
-        """Whether only `other` backs up a common volume: if its rank is lower, and this is a reader or its helper."""
-        is_helper = name in other.written and self.precedence < other.precedence
+        """Whether only `other` backs up a common volume: its rank is lower, and this reads or helps a database."""
+        is_helper = name in other.written and other.precedence.is_server and not self.precedence.is_server
         return other.rank < self.rank and (name not in self.written or is_helper)
 
     def makes_needless(self, other: "_BackupSet") -> bool:

@@ -174,6 +174,7 @@ function Restore({ url, known, others, left, isPerHost, onClose }: RestoreProps)
       operation: "restore",
       hostId,
       volumes,
+      ...(left.length > 0 && { isPartial: true }),
       snapshots: chosen && Object.fromEntries([chosen, ...partnersOf(chosen)].map((each) => [each.volume, each.id])),
     });
   const command = [volume, "--snapshot", chosen?.id.slice(0, 8) ?? "", "--host", hostId, "--env", projectId.value];

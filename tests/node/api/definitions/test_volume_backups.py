@@ -5,6 +5,7 @@ import pytest
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import launch, with_service
 from tests.node.api.client import Client
+from tests.node.capabilities.volumes.test_backup_sets import environment, writing
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import HOUR, report, task, with_database
 
@@ -41,3 +42,18 @@ async def test_data_in_more_mounts_than_are_tracked_is_refused(prefix: str) -> N
     client = Client(with_database(), is_local=True)
     answer = await client.post("/v1/projects/1a5/containers", {"imageUuid": "docker:a", "dataVolumes": mounts})
     assert f"would not back up {prefix}db" in answer.body["detail"]
+
+
+async def test_restore_of_a_part_needs_consent_also_if_another_writer_splits_the_group() -> None:
+    client = Client(FakeReplica(environment([writing("data", "wal"), writing("wal")])), is_local=True)
+    body = {"operation": "restore", "hostId": "1h1", "volumes": ["data"], "snapshots": {"data": "a" * 8}}
+    assert "write to wal" in (await client.post("/v1/projects/1a5/volumetasks", body)).body["detail"]
+
+
+@pytest.mark.parametrize(("labels", "is_refused"), [({}, True), ({"corral.move": "always"}, False)])
+async def test_label_of_a_provider_does_not_give_up_a_database(labels: dict[str, str], is_refused: bool) -> None:
+    server = {"imageUuid": "docker:postgres", "dataVolumesFromLaunchConfigs": ["data"], "labels": labels}
+    provider = {"name": "data", "imageUuid": "docker:a", "labels": {"corral.move": "always"}}
+    body = {"name": "two", "environmentId": "1e1", "launchConfig": server, "secondaryLaunchConfigs": [provider]}
+    answer = await Client(with_database(), is_local=True).post("/v1/projects/1a5/services", body)
+    assert "neither kept nor backed up" in answer.body["detail"] if is_refused else answer.status == 201

@@ -111,3 +111,9 @@ def test_sidekick_does_not_back_up_what_its_provider_excludes() -> None:
     helper = Sidekick(name="proxy", **writing(data_volumes_from_launch_configs=("s0",)))
     primary = writing("data", labels={"corral.volumes": "shared", "corral.backup": "never"})
     assert not backups_of(environment([primary | {"sidekicks": (helper,)}]))
+
+
+@pytest.mark.parametrize("server", [writing("data", "wal"), writing("data", data_volumes_from_launch_configs=("s0",))])
+def test_unknown_database_in_a_sidekick_gets_a_backup_of_all_its_volumes(server: dict[str, Any]) -> None:
+    state = environment([writing("wal", **HOURLY) | {"sidekicks": (Sidekick(name="server", **server),)}])
+    assert sorted(map(names_in, backups_of(state))) == ["data wal", "wal"]
