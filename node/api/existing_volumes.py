@@ -33,6 +33,7 @@ from node.state.resources.volumes import (
     untracked_source,
 )
 from node.state.rules.affinity import allows_host, is_global, pinned_host
+from node.state.rules.bounds import MAX_VOLUMES
 from node.state.rules.databases import inherits_disposable_data, untracked_data_directory
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
@@ -119,7 +120,10 @@ def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.
             f"a database in {name[:MAX_NAME]} has `volumes_from` a container with {MOVE_LABEL}=always, whose data is"
             " neither kept nor backed up: remove that label, or give it to the database too if its data is disposable",
         )
-    return _Unit(stack.environment_id, f"{stack.name}/{name}", effective_launches(config.launch, config.sidekicks))
+    launches = launches_of(config.launch, config.sidekicks)
+    if sum(len(each.data_volumes) for each in launches) <= MAX_VOLUMES:  # The state has not refused larger ones yet.
+        launches = effective_launches(config.launch, config.sidekicks)
+    return _Unit(stack.environment_id, f"{stack.name}/{name}", launches)
 
 
 def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:

@@ -59,7 +59,7 @@ from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
 from node.state.rules.privileges import PULL_LABEL
 from node.state.rules.single_writer import exclusive_volumes
-from node.state.tables.drains import with_effective_desired
+from node.state.tables.drains import as_enforced
 from node.state.units import unit_dependencies
 
 STEADY_MS = 30_000
@@ -170,11 +170,10 @@ def host_steps(
     DNS search domains in `host_search`. `problems` maps uuids of running containers to warnings to report.
     `quiesced` has the containers that a backup or restore has paused or stopped, by their ids in Docker.
     """
-    host = state.hosts.get(host_id)
+    host, mounts = state.hosts.get(host_id), InheritedMounts(state)
     if host is None or host.removed is not None:
         return HostPlan()
-    mounts = InheritedMounts(state)
-    rows = {row.uuid: _as_enforced(host, row, mounts) for row in state.containers.values() if row.host_id == host_id}
+    rows = {row.uuid: as_enforced(host, row, mounts) for row in state.containers.values() if row.host_id == host_id}
     yield
     known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
@@ -189,7 +188,8 @@ def host_steps(
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
-            actions.waits += [now + TWIN_POLL_MS] if (twin_wait := twins.holds_back(row)) else []
+            twin_wait = yield from twins.holds_back(row)
+            actions.waits += [now + TWIN_POLL_MS] if twin_wait else []
             if not actions.kills(row, there) and actions.has_room_for(uuid):
                 shared, is_held = sharing.get(uuid), bool(twin_wait) or slots.holds_back(row)
                 step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
@@ -209,13 +209,6 @@ def host_steps(
             observations.append(Observation(container_id=row.id, seen=seen))
     yield from actions.remove_strays(strays if state_is_current else ())
     return _unless_paused(state, actions.plan(observations, failures, _at_rest(host, running)))
-
-
-def _as_enforced(host: Host, row: Container, mounts: InheritedMounts) -> Container:
-    """Return `with_effective_desired` for a container, which is also stopped if a volume that it inherits is held."""
-    has_claims = host.holds or host.outdated_volumes
-    desired = with_effective_desired(host, mounts.effective(row) if has_claims else row).desired
-    return row if desired == row.desired else msgspec.structs.replace(row, desired=desired)
 
 
 def _status_of(

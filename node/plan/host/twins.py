@@ -7,11 +7,12 @@ Twins on different hosts, with shared storage, follow the one-bit mutual exclusi
 Exclusion Problem", part II): a container starts only if the state shows `awaits_twin` for its twin, and not for itself.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
+from node.plan.leader.builder import Steps
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
@@ -78,12 +79,13 @@ class Twins:
         self._data: dict[int, dict[object, str]] = {}
         self._mounts: dict[tuple[int, str], _ServerMounts] = {}
 
-    def holds_back(self, row: Container) -> TwinWait | None:
-        """Return why a container must not start yet, or None if it may."""
+    def holds_back(self, row: Container) -> Steps[TwinWait | None]:
+        """Return why a container must not start yet, or None if it may. Yields only to let other tasks run."""
         if row.uuid in self._running or not is_wanted(row):
             return None
         row, wait = self._inherited.effective(row), None
-        for other in self._neighbours(row):
+        for other in (yield from self._neighbours(row)):
+            yield
             common = self._common_data(row, other)
             is_similar = bool(common) and _is_similar(row, other)
             name = common if is_similar and self._has_same_command(row, other) else self._common_database(row, other)
@@ -100,15 +102,21 @@ class Twins:
                 wait = wait or TwinWait()
         return wait
 
-    def _neighbours(self, row: Container) -> Iterator[Container]:
-        """Yield the containers of other services that may mount something to which `row` writes."""
+    def _neighbours(self, row: Container) -> Steps[list[Container]]:
+        """Return the containers of other services that may mount something to which `row` writes."""
         written = written_sources(row.launch)
         prefixes = tuple("/" if is_folder(name) else name for name in written)  # Folders can contain each other.
         if written:
             prefixes = (*prefixes, *_ROOT_PREFIXES) if DATA_ROOTS.isdisjoint(written) else ("",)
         rows = self._state.containers.values() if prefixes and not accepts_writers(row.launch) else ()
-        others = (self._inherited.effective(each) for each in rows if _is_of_other_service(row, each))
-        return (each for each in others if _may_share(row, each, prefixes) and not accepts_writers(each.launch))
+        found = []
+        for each in (each for each in rows if _is_of_other_service(row, each)):
+            other = self._inherited.effective(each)
+            if _may_share(row, other, prefixes) and not accepts_writers(other.launch):
+                found.append(other)
+            if other is not each:
+                yield
+        return found
 
     def _common_data(self, row: Container, other: Container) -> str | None:
         """Return a volume or folder that both containers write, if one writes to all that the other does."""

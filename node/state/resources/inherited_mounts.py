@@ -12,7 +12,7 @@ from posixpath import normpath
 from msgspec.structs import replace
 
 from node.model import Container, LaunchConfig, Sidekick, State, VolumeOptions
-from node.state.units import resolve_sidekick_name
+from node.state.units import MAX_SIDEKICKS, resolve_sidekick_name
 
 
 def effective_launches(launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> tuple[LaunchConfig, ...]:
@@ -26,12 +26,18 @@ def provider_names(launch: LaunchConfig, unit: Mapping[str, LaunchConfig]) -> li
 
     They are in Docker's order of precedence for mounts at the same path: the provider that is listed last comes first.
     """
-    found, waiting = list[str](), list(dict.fromkeys(launch.data_volumes_from_launch_configs))
+    found, waiting = list[str](), list(_distinct(launch.data_volumes_from_launch_configs))
     while waiting:
         if (name := resolve_sidekick_name(waiting.pop(), unit)) in unit and name not in found:
             found.append(name)
-            waiting += dict.fromkeys(unit[name].data_volumes_from_launch_configs)
+            waiting += _distinct(unit[name].data_volumes_from_launch_configs)
     return found
+
+
+@lru_cache(maxsize=32)
+def _distinct(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return `names` without repetitions, of which a config may have thousands, and at most as many as can be valid."""
+    return tuple(dict.fromkeys(map(str.lower, names)))[: MAX_SIDEKICKS + 1]
 
 
 class InheritedMounts:

@@ -10,6 +10,7 @@ import msgspec
 from node.commands import AddContainer, DelayMove, DrainHost, MoveContainer, StopDrainedHost
 from node.model import Container, Done, Drain, Host, RefusedError
 from node.state.handlers import handles
+from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.volume_claims import why_held
 from node.state.tables.hosts import live_host
 from node.state.txn import Txn
@@ -43,6 +44,13 @@ def with_effective_desired(host: Host, row: Container) -> Container:
     if row.desired == "running" and (why_held(host, row) or is_past_drain_deadline(host)):
         return msgspec.structs.replace(row, desired="stopped")
     return row
+
+
+def as_enforced(host: Host, row: Container, mounts: InheritedMounts) -> Container:
+    """Return `with_effective_desired` for a container, which is also stopped if a volume that it inherits is held."""
+    has_claims = host.holds or host.outdated_volumes
+    desired = with_effective_desired(host, mounts.effective(row) if has_claims else row).desired
+    return row if desired == row.desired else msgspec.structs.replace(row, desired=desired)
 
 
 def may_share_slot(txn: Txn, command: AddContainer, holders: Iterable[Container]) -> bool:

@@ -10,6 +10,7 @@ from node import commands as c
 from node.model import LaunchConfig, Sidekick, State
 from node.plan.host.agent_steps import Start
 from node.plan.host.twins import Twins
+from node.plan.leader.builder import finish
 from node.state.resources.inherited_mounts import effective_launches
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import NOW, planned
@@ -90,7 +91,7 @@ def test_twin_on_another_host_waits() -> None:
         fields = unit(SHARED | NFS, f"data{host}", requested_host_id=host)
         state = planned(with_service(state, f"db{host}", scale=1, **fields), Random(host))
     (second,) = (row for row in state.containers.values() if row.host_id == 2 and not row.sidekick)
-    assert "runs the same program on db" in str(Twins(state, {}, (), NOW).holds_back(second))
+    assert "runs the same program on db" in str(finish(Twins(state, {}, (), NOW).holds_back(second)))
 
 
 @pytest.mark.parametrize("before", [using("data"), launch(data_volumes=DATA)])
