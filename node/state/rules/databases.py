@@ -78,11 +78,19 @@ def is_known_server(launch: LaunchConfig) -> bool:
 
 
 def inherits_disposable_data(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> bool:
-    """Whether a database server of a unit must keep its data, but has `volumes_from` a container that may lose it."""
+    """Whether a database server of a unit must keep its data, but may get it from a container that may lose it."""
     unit = {"": launch} | {each.name: each.launch for each in sidekicks}
     inheriting = (each for each in unit.values() if each.data_volumes_from_launch_configs and not may_lose_data(each))
-    servers = filter(is_known_server, inheriting)
-    return any(may_lose_data(unit[name]) for each in servers for name in provider_names(each, unit))
+    for server in filter(is_known_server, inheriting):
+        disposable = [unit[name] for name in provider_names(server, unit) if may_lose_data(unit[name])]
+        if disposable and (any(map(_writable_mounts, disposable)) or not _mounts_own_data(server)):
+            return True
+    return False
+
+
+def _mounts_own_data(server: LaunchConfig) -> bool:
+    kind = database_kind(server.image)
+    return kind is not None and data_source(kind, server) is not None
 
 
 def may_run_server(command: str) -> bool:

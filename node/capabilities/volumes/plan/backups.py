@@ -255,12 +255,14 @@ class _BackupSet(NamedTuple):
     def of(cls, state: State, rank: int, row: Container, mounts: InheritedMounts) -> "_BackupSet":
         """Return a container's set, with the volumes that it inherits from others than a database server.
 
-        A sidekick that is no such server, and has all its data from one provider, leaves the backups to that.
+        A sidekick that is no such server, and has no settings of its own, respects a provider's `never`. If it has all
+        its data from one provider, it leaves the backups to that.
         """
         precedence, written = _precedence(row), _written_names(mounts.effective(row))
         providers = [each for each in mounts.providers(row) if precedence.is_server or not is_known_server(each.launch)]
-        if row.sidekick and not precedence.is_server and len(providers) == 1 and not has_local_data(row):
-            providers = []
+        if row.sidekick and not precedence.is_server and rank == INHERITED_RANK:
+            providers = [each for each in providers if _settings_of(state, each).get("every") != "never"]
+            providers = providers if len(providers) > 1 or has_local_data(row) else []
         volumes = _effective_volumes(state, row, providers, written)
         return cls(rank, row, precedence, _settings_of(state, row), volumes, written & {each.name for each in volumes})
 

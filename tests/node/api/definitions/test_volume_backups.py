@@ -50,9 +50,16 @@ async def test_restore_of_a_part_needs_consent_also_if_another_writer_splits_the
     assert "write to wal" in (await client.post("/v1/projects/1a5/volumetasks", body)).body["detail"]
 
 
-@pytest.mark.parametrize(("labels", "is_refused"), [({}, True), ({"corral.move": "always"}, False)])
-async def test_label_of_a_provider_does_not_give_up_a_database(labels: dict[str, str], is_refused: bool) -> None:
-    server = {"imageUuid": "docker:postgres", "dataVolumesFromLaunchConfigs": ["data"], "labels": labels}
+@pytest.mark.parametrize(
+    ("own", "is_refused"),
+    [
+        ({}, True),
+        ({"labels": {"corral.move": "always"}}, False),
+        ({"dataVolumes": ["pg:/var/lib/postgresql/data"]}, False),
+    ],
+)
+async def test_label_of_a_provider_does_not_give_up_a_database(own: dict[str, object], is_refused: bool) -> None:
+    server = {"imageUuid": "docker:postgres", "dataVolumesFromLaunchConfigs": ["data"], **own}
     provider = {"name": "data", "imageUuid": "docker:a", "labels": {"corral.move": "always"}}
     body = {"name": "two", "environmentId": "1e1", "launchConfig": server, "secondaryLaunchConfigs": [provider]}
     answer = await Client(with_database(), is_local=True).post("/v1/projects/1a5/services", body)

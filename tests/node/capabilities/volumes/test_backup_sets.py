@@ -107,10 +107,13 @@ def test_second_schedule_for_the_same_volumes_is_reported_and_deletes_no_history
     assert finish(volumes_of_other_schedules(state, state.volume_tasks[1])) == {"data"}
 
 
-def test_sidekick_does_not_back_up_what_its_provider_excludes() -> None:
-    helper = Sidekick(name="proxy", **writing(data_volumes_from_launch_configs=("s0",)))
+@pytest.mark.parametrize(("own", "fields", "sets"), [((), {}, []), (("own",), {}, ["own"]), ((), HOURLY, ["data"])])
+def test_sidekick_backs_up_what_its_provider_excludes_only_if_told(
+    own: tuple[str, ...], fields: dict[str, Any], sets: list[str]
+) -> None:
+    helper = Sidekick(name="proxy", **writing(*own, **fields, data_volumes_from_launch_configs=("s0",)))
     primary = writing("data", labels={"corral.volumes": "shared", "corral.backup": "never"})
-    assert not backups_of(environment([primary | {"sidekicks": (helper,)}]))
+    assert list(map(names_in, backups_of(environment([primary | {"sidekicks": (helper,)}])))) == sets
 
 
 @pytest.mark.parametrize("server", [writing("data", "wal"), writing("data", data_volumes_from_launch_configs=("s0",))])
