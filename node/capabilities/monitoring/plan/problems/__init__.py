@@ -53,9 +53,8 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         cluster.notices_of_unscheduled_data(state),
         shared_data.notices_of_shared_data(state),
     ):
-        if each is None:
-            yield
-        elif each.key not in found or each.since < found[each.key].since:
+        yield
+        if each is not None and (each.key not in found or each.since < found[each.key].since):
             found[each.key] = each
     # Any user may have filled such an environment, so it must not cause alerts, or advice for administrators.
     unaccepted = set()
