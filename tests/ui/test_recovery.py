@@ -27,6 +27,13 @@ def run_service(node: LightNode, volume: str) -> str:
     return str(wait_state(node, f"services/{made}", "active")["id"])
 
 
+def add_snapshot(node: LightNode, folder: str, volume: str, tag: str) -> None:
+    """Write a snapshot of a volume to the restic repository in `folder`."""
+    tags = f"corral-volume,volume={volume},environment={node.ask('GET', PROJECT).body['uuid']},{tag}"
+    restic = ["restic", "-r", folder, "--no-cache", "backup", "--stdin", "--tag", tags]
+    subprocess.run(restic, input=b"x", env={**os.environ, "RESTIC_PASSWORD": PASSPHRASE}, check=True)
+
+
 def test_backup_of_the_state_is_downloaded_and_its_passphrase_opens_it(
     page: Page, cluster: LightCluster, tmp_path: Path
 ) -> None:
@@ -117,10 +124,8 @@ def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
         form.get_by_role("button", name="Back up now").click()
         # Volumes of a light cluster have no files.
         expect(page.get_by_role("row", name="Backup of orders")).to_contain_text("failed")
-        tags = f"corral-volume,volume=orders,environment={node.ask('GET', PROJECT).body['uuid']}"
         for tag in ("mode=live", "backup=without-marker"):
-            restic = ["restic", "-r", folder, "--no-cache", "backup", "--stdin", "--tag", f"{tags},{tag}"]
-            subprocess.run(restic, input=b"x", env={**os.environ, "RESTIC_PASSWORD": PASSPHRASE}, check=True)
+            add_snapshot(node, folder, "orders", tag)
         choose(page, "orders", "Restore")
         expect(form).to_contain_text(re.compile(r"node volume restore orders --snapshot [0-9a-f]{8} --host 1h"))
         expect(form).to_contain_text("not crash-consistent")  # The newer snapshot is torn.
@@ -129,5 +134,26 @@ def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
         form.get_by_role("textbox").fill("orders")
         form.get_by_role("button", name="Restore").click()
         expect(page.get_by_role("row", name="Restore of orders")).to_be_visible()
+    finally:
+        node.ask("DELETE", f"{PROJECT}/backuprepositories/{made['id']}")
+
+
+def test_restore_names_the_volumes_that_it_leaves_out(page: Page, cluster: LightCluster, tmp_path: Path) -> None:
+    node, folder = cluster.nodes[0], str(tmp_path / "repository")
+    stack = node.ask("POST", f"{PROJECT}/environments", {"name": "shop"}).body["id"]
+    for name, mounts in {"db": ["tables:/tables", "wal:/wal"], "archiver": ["wal:/wal"]}.items():
+        launch = {"imageUuid": f"docker:{name}", "dataVolumes": mounts}
+        wanted = {"name": name, "environmentId": stack, "launchConfig": launch, "startOnCreate": True}
+        wait_state(node, f"services/{node.ask('POST', f'{PROJECT}/services', wanted).body['id']}", "active")
+    made = node.ask("POST", f"{PROJECT}/backuprepositories", {"location": folder, "password": PASSPHRASE}).body
+    try:
+        add_snapshot(node, folder, "tables", "mode=live")
+        page.goto(address_of(node, "/env/1a5/infra/volumes"))
+        choose(page, "tables", "Restore")
+        form = page.get_by_role("dialog")
+        expect(form).to_contain_text("Not restored: wal.")
+        form.get_by_role("textbox").fill("tables")
+        form.get_by_role("button", name="Restore").click()
+        expect(page.get_by_role("row", name="Restore of tables")).to_be_visible()
     finally:
         node.ask("DELETE", f"{PROJECT}/backuprepositories/{made['id']}")
