@@ -17,7 +17,7 @@ from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, St
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.inherited_mounts import effective_launches
+from node.state.resources.inherited_mounts import VOLUMES_FROM_LABEL, effective_launches, unaccepted_provider
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import (
     MAX_NAME,
@@ -34,7 +34,7 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.bounds import MAX_VOLUMES
-from node.state.rules.databases import inherits_disposable_data, untracked_data_directory
+from node.state.rules.databases import untracked_data_directory
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
@@ -113,12 +113,14 @@ def _follows_data(launches: Sequence[LaunchConfig]) -> bool:
 
 
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
-    """Return a service's unit; raise ApiError if one container's label would give up another's database."""
-    if inherits_disposable_data(config.launch, config.sidekicks):
+    """Return a service's unit; raise ApiError if one container's label would give up another's data."""
+    if found := unaccepted_provider(config.launch, config.sidekicks):
+        writer, provider = ((each or name)[:MAX_NAME] for each in found)
         raise ApiError(
             "InvalidOption",
-            f"a database in {name[:MAX_NAME]} has `volumes_from` a container with {MOVE_LABEL}=always, whose data is"
-            " neither kept nor backed up: remove that label, or give it to the database too if its data is disposable",
+            f"{writer} has `volumes_from` {provider}, whose volumes are neither kept nor backed up because of its label"
+            f" {MOVE_LABEL}=always: remove that label; or, if {writer} keeps no data in them, give {writer} the label"
+            f" {VOLUMES_FROM_LABEL}=disposable",
         )
     launches = launches_of(config.launch, config.sidekicks)
     if sum(len(each.data_volumes) for each in launches) <= MAX_VOLUMES:  # The state has not refused larger ones yet.

@@ -6,6 +6,7 @@ from node.plan.api_names import API_NAMES_LABEL
 from node.plan.host.spec import HEALTHCHECK_LABEL, HOSTNAME_OVERRIDE
 from node.plan.leader.services.balancing import BALANCE_LABEL
 from node.state.jobs import START_ONCE
+from node.state.resources.inherited_mounts import VOLUMES_FROM_LABEL
 from node.state.resources.volumes import MOVE_LABEL, START_FIRST_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX
 from node.state.rules.backups import BACKUP_LABEL
@@ -49,6 +50,10 @@ SECTIONS = {
         f"{VOLUMES_LABEL}=per-host": "Each host has its own copy of the volumes, and at most one container.",
         f"{MOVE_LABEL}=always": "The container may start on another host **without its data**.",
         f"{MOVE_LABEL}=no": "The container waits for its host, so it never runs twice.",
+        f"{VOLUMES_FROM_LABEL}=disposable": (
+            f"It may have `volumes_from` a container with `{MOVE_LABEL}=always`, and **lose what it writes there**."
+            " Its own volumes are kept."
+        ),
         f"{START_FIRST_LABEL}=always": (
             "In an upgrade, old and new containers may write to the same data at once. All sidekicks need it too."
         ),

@@ -271,6 +271,15 @@ def test_provided_log_is_scheduled_and_restored_with_the_data(cluster: Cluster, 
     assert database.sql(home, "SELECT count(*) FROM rows") == "1"
 
 
+def test_disposable_provider_does_not_cost_an_unrecognised_server_its_rows(database: Database) -> None:
+    scripted = ["sh", "-c", "program=postgres; exec docker-entrypoint.sh $$program"]
+    server = SERVER | {"command": scripted, "volumes": [], "volumes_from": ["files"]}
+    files = SERVER | {"command": "sleep 900", "stop_signal": "KILL", "labels": {"corral.move": "always"}}
+    deployed = database.compose("up -d", db=server, files=files)
+    assert (deployed.returncode, "neither kept nor backed up" in deployed.stderr) == (1, True)
+    assert not database.servers()
+
+
 def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, database: Database) -> None:
     database.deploy().check_returncode()
     lab, old = cluster.lab, database.home()

@@ -4,12 +4,11 @@ The rules against a second server on the same data rest on this, for the cluster
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from posixpath import normpath
 
-from node.model import LaunchConfig, Sidekick
+from node.model import LaunchConfig
 from node.model.images import split_image
-from node.state.resources.inherited_mounts import provider_names
 from node.state.resources.volumes import is_folder, is_system_path, is_within, may_lose_data, mounts_with_targets
 
 MAX_COMMAND_CHARS = 2048
@@ -75,22 +74,6 @@ def runs_server(command: str) -> bool:
 def is_known_server(launch: LaunchConfig) -> bool:
     """Whether a container runs the server of a common database's image."""
     return database_kind(launch.image) is not None and runs_server(command_line(launch))
-
-
-def inherits_disposable_data(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> bool:
-    """Whether a database server of a unit must keep its data, but may get it from a container that may lose it."""
-    unit = {"": launch} | {each.name: each.launch for each in sidekicks}
-    inheriting = (each for each in unit.values() if each.data_volumes_from_launch_configs and not may_lose_data(each))
-    for server in filter(is_known_server, inheriting):
-        disposable = [unit[name] for name in provider_names(server, unit) if may_lose_data(unit[name])]
-        if disposable and (any(map(_writable_mounts, disposable)) or not _mounts_own_data(server)):
-            return True
-    return False
-
-
-def _mounts_own_data(server: LaunchConfig) -> bool:
-    kind = database_kind(server.image)
-    return kind is not None and data_source(kind, server) is not None
 
 
 def may_run_server(command: str) -> bool:

@@ -50,17 +50,31 @@ async def test_restore_of_a_part_needs_consent_also_if_another_writer_splits_the
     assert "write to wal" in (await client.post("/v1/projects/1a5/volumetasks", body)).body["detail"]
 
 
+DISPOSABLE = {"labels": {"corral.move": "always"}}
+ACCEPTING = {"labels": {"corral.volumes_from": "disposable"}}
+
+
+def inheriting(name: str) -> dict[str, object]:
+    return {"dataVolumesFromLaunchConfigs": [name]}
+
+
 @pytest.mark.parametrize(
-    ("own", "is_refused"),
+    ("unit", "refusal"),
     [
-        ({}, True),
-        ({"labels": {"corral.move": "always"}}, False),
-        ({"dataVolumes": ["pg:/var/lib/postgresql/data"]}, False),
+        ([inheriting("s0"), DISPOSABLE], "two has `volumes_from` s0"),
+        ([inheriting("s0") | {"dataVolumes": ["own:/own"]}, DISPOSABLE], "two has `volumes_from` s0"),
+        ([DISPOSABLE, inheriting("two")], "s0 has `volumes_from` two"),
+        ([inheriting("s0"), inheriting("s1") | ACCEPTING, DISPOSABLE], "two has `volumes_from` s1"),
+        ([inheriting("s0") | DISPOSABLE, DISPOSABLE], None),
+        ([inheriting("s0") | ACCEPTING, DISPOSABLE], None),
+        ([inheriting("s0"), {}, DISPOSABLE], None),
     ],
 )
-async def test_label_of_a_provider_does_not_give_up_a_database(own: dict[str, object], is_refused: bool) -> None:
-    server = {"imageUuid": "docker:postgres", "dataVolumesFromLaunchConfigs": ["data"], **own}
-    provider = {"name": "data", "imageUuid": "docker:a", "labels": {"corral.move": "always"}}
-    body = {"name": "two", "environmentId": "1e1", "launchConfig": server, "secondaryLaunchConfigs": [provider]}
+async def test_label_of_a_provider_gives_up_data_only_if_all_its_writers_agree(
+    unit: list[dict[str, object]], refusal: str | None
+) -> None:
+    primary, *others = (each | {"imageUuid": "docker:a"} for each in unit)
+    sidekicks = [each | {"name": f"s{number}"} for number, each in enumerate(others)]
+    body = {"name": "two", "environmentId": "1e1", "launchConfig": primary, "secondaryLaunchConfigs": sidekicks}
     answer = await Client(with_database(), is_local=True).post("/v1/projects/1a5/services", body)
-    assert "neither kept nor backed up" in answer.body["detail"] if is_refused else answer.status == 201
+    assert answer.body["detail"].startswith(refusal) if refusal else answer.status == 201
