@@ -280,6 +280,15 @@ def test_disposable_provider_does_not_cost_an_unrecognised_server_its_rows(datab
     assert not database.servers()
 
 
+def test_helper_does_not_make_a_live_backup_of_the_database(cluster: Cluster, database: Database) -> None:
+    labels = {"corral.backup": "1m", "corral.backup.mode": "live", "corral.volumes": "shared"}
+    helper = SERVER | {"command": "sleep 900", "stop_signal": "KILL", "labels": labels}
+    database.compose("up -d", db=SERVER, helper=helper).check_returncode()
+    tasks = partial(cluster.node, "h1", "volume", "tasks", "--json")
+    eventually(lambda: "helper_data: snapshot" in tasks(), "it is backed up", timeout=150, step=2)
+    assert {each["mode"] for each in json.loads(tasks()) if "helper_data" in str(each)} == {"paused"}
+
+
 def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, database: Database) -> None:
     database.deploy().check_returncode()
     lab, old = cluster.lab, database.home()

@@ -13,12 +13,13 @@ from node.api.definitions.common import account_of, common_fields, common_values
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.api.definitions.stacks import environment_for_new
-from node.capabilities.volumes.plan.backups import HostVolume, schedule_of
+from node.capabilities.volumes.plan.backups import HostVolume, schedule_of, with_safest_mode
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
 from node.runtime.checkpoints import with_checkpoints
-from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
+from node.runtime.slices import in_slices
+from node.state.rules.backups import MAX_COMMAND, container_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
@@ -69,29 +70,28 @@ def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
     return TaskVolume(title=title, name=title, snapshot=snapshot)
 
 
-def _with_consistency(
+async def _with_consistency(
     state: State, command: CreateVolumeTask, known: Sequence[HostVolume], data: Input
 ) -> CreateVolumeTask:
     """Set a backup's mode and pre-backup command; defaults are those of a container that writes to the volumes.
 
-    If the volumes have different modes, the safest applies.
+    If their writers have different modes, the safest applies.
     """
 
     def rank(row: Container) -> tuple[bool, bool]:
         return row.desired == "running", bool(container_settings(row, state.services.get(row.service_id or 0)))
 
-    def schedule(row: Container | None) -> BackupSchedule:
-        if isinstance(found := schedule_of(state, row) if row else read_schedule({}), str):
-            raise ApiError("InvalidOption", f"{row and row.title}: {found}")
-        return found
-
-    rows = [max(each.writers, key=rank) for each in known if each.host.id == command.host_id and each.writers]
-    wanted = schedule(row := max(rows, key=rank, default=None))
-    mode = max((schedule(each).mode for each in rows), key=get_args(BackupMode).index, default=wanted.mode)
+    rows = (row for each in known if each.host.id == command.host_id for row in each.writers)
+    row = max(rows, key=rank, default=None)
+    if isinstance(wanted := schedule_of(state, row) if row else read_schedule({}), str):
+        raise ApiError("InvalidOption", f"{row and row.title}: {wanted}")
     pre_command = data.get("command")
     if pre_command is None:
         pre_command = wanted.command if row and row.desired == "running" else ""
-    return replace(command, mode=data.get("mode") or mode, command=pre_command, container_id=row.id if row else 0)
+    backup = replace(command, mode=wanted.mode, command=pre_command, container_id=row.id if row else 0)
+    if data.get("mode"):
+        return replace(backup, mode=data["mode"])
+    return await in_slices(with_safest_mode(state, backup))
 
 
 async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[str]) -> None:
@@ -140,7 +140,7 @@ def _create(call: Call, data: Input) -> Creation:
         )
         if command.operation == "restore" and call.confinement is not None:
             await _check_own_snapshots(call, command)
-        return _with_consistency(call.state, command, known, data) if command.operation == "backup" else command
+        return await _with_consistency(call.state, command, known, data) if command.operation == "backup" else command
 
     return Creation(look_up)
 

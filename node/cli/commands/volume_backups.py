@@ -180,7 +180,8 @@ def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, comm
 
     --mode and --command default to the settings that `node volume schedule SERVICE` shows. The default mode,
     paused, copies the data while the containers run, and pauses them only to copy what has changed since. The mode live
-    never pauses them, and is not safe for databases.
+    never pauses them, and is not safe for databases. If several containers write to the data, the safest of their
+    modes is the default.
     """
     groups = group_for_backup(_list_volumes(session, find_repository(session)), volumes)
     how = {"operation": "backup", "mode": mode, "command": command}

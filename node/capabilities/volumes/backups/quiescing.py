@@ -135,7 +135,7 @@ class Quiescer:
         for each in containers:
             if each.health == "starting" or (each.uuid in rows and has_not_been_healthy(rows[each.uuid])):
                 why = f"{each.name} has not been healthy since its start, and a stop could cut its first import short"
-                raise EngineError("invalid", f"{why}: wait until it is healthy, or use the mode paused")
+                raise EngineError("invalid", f"{why}: wait until it is healthy, or use the mode paused for all writers")
 
     async def release(self, *, may_start: bool) -> None:
         """Resume the containers that are recorded as paused or stopped; raises EngineError if Docker is down.

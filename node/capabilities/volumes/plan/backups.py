@@ -5,21 +5,23 @@ node.state.rules.backups says which settings apply to a container. Times are in 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 from zlib import crc32
 
 import msgspec
 
 from node.commands import CreateVolumeTask
-from node.model import Container, Host, State, TaskVolume, VolumeTask
+from node.model import BackupMode, Container, Host, State, TaskVolume, VolumeTask
 from node.model.cron import next_due
 from node.plan.leader.builder import Steps
+from node.state.jobs import is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import anonymous_data, has_local_data, local_data, may_lose_data, overlap, sources_of
 from node.state.rules.backups import (
     BACKUP_LABEL,
+    DEFAULT_SETTINGS,
     BackupSchedule,
     check_backup_cron,
     container_settings,
@@ -374,7 +376,37 @@ def next_backup(
             keep=schedule.keep,
         )
         found.append((now if since > now + wait else since + wait, command))  # The clock may have been set back.
-    return min(found, key=lambda each: each[0], default=None)
+    if not found:
+        return None
+    due, command = min(found, key=lambda each: each[0])
+    return due, (yield from with_safest_mode(state, command))
+
+
+def with_safest_mode(state: State, backup: CreateVolumeTask) -> Steps[CreateVolumeTask]:
+    """Return a backup with the safest of its own mode and those of all containers that can write to its volumes.
+
+    Otherwise a helper's mode `live` could make an inconsistent snapshot the latest one of a database's volume.
+    """
+    modes: tuple[BackupMode, ...] = get_args(BackupMode)
+    mounts, safest = InheritedMounts(state), modes.index(backup.mode)
+    for row in [row for row in state.containers.values() if row.host_id == backup.host_id]:
+        yield
+        wanted = _settings_of(state, row).get("mode")
+        needed = modes.index(wanted if wanted in modes else DEFAULT_SETTINGS["mode"])
+        if needed <= safest or row.launch.is_system or not _may_run(state, row):
+            continue
+        for name in _written_names(mounts.effective(row)):
+            yield
+            if any(overlap(name, each.name) for each in backup.volumes):
+                safest = needed
+    return msgspec.structs.replace(backup, mode=modes[safest])
+
+
+def _may_run(state: State, row: Container) -> bool:
+    """Whether a container runs, is about to, or belongs to a scheduled job, whose next run may start at any time."""
+    service = state.services.get(row.service_id or 0)
+    is_scheduled = service is not None and service.schedule is not None
+    return row.removed is None and (row.seen.status == "running" or is_wanted(row) or is_scheduled)
 
 
 def check_command(state: State, environment_id: int) -> CreateVolumeTask | None:

@@ -5,7 +5,7 @@ import pytest
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import launch, with_service
 from tests.node.api.client import Client
-from tests.node.capabilities.volumes.test_backup_sets import environment, writing
+from tests.node.capabilities.volumes.test_backup_sets import LIVE, environment, writing
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import HOUR, report, task, with_database
 
@@ -48,6 +48,13 @@ async def test_restore_of_a_part_needs_consent_also_if_another_writer_splits_the
     client = Client(FakeReplica(environment([writing("data", "wal"), writing("wal")])), is_local=True)
     body = {"operation": "restore", "hostId": "1h1", "volumes": ["data"], "snapshots": {"data": "a" * 8}}
     assert "write to wal" in (await client.post("/v1/projects/1a5/volumetasks", body)).body["detail"]
+
+
+@pytest.mark.parametrize(("given", "expected"), [({}, "paused"), ({"mode": "live"}, "live")])
+async def test_only_the_request_can_weaken_the_mode_of_a_writer(given: dict[str, str], expected: str) -> None:
+    client = Client(FakeReplica(environment([writing("data"), writing("data", **LIVE)])), is_local=True)
+    body = {"operation": "backup", "hostId": "1h1", "volumes": ["data"], **given}
+    assert (await client.post("/v1/projects/1a5/volumetasks", body)).body["mode"] == expected
 
 
 DISPOSABLE = {"labels": {"corral.move": "always"}}

@@ -20,6 +20,7 @@ from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import with_database
 
 POSTGRES = {"image_uuid": "docker:postgres:17"}
+LIVE = {"labels": {"corral.backup": "1h", "corral.backup.mode": "live"}}
 HOURLY = {"labels": {"corral.backup": "1h"}}
 
 
@@ -120,3 +121,39 @@ def test_sidekick_backs_up_what_its_provider_excludes_only_if_told(
 def test_unknown_database_in_a_sidekick_gets_a_backup_of_all_its_volumes(server: dict[str, Any]) -> None:
     state = environment([writing("wal", **HOURLY) | {"sidekicks": (Sidekick(name="server", **server),)}])
     assert sorted(map(names_in, backups_of(state))) == ["data wal", "wal"]
+
+
+@pytest.mark.parametrize(
+    ("mount", "mode", "expected"),
+    [
+        ("/srv/db:/db", None, "paused"),
+        ("/srv/db:/db", "stopped", "stopped"),
+        ("/srv/db:/db", "misspelt", "paused"),
+        ("/srv/db/main:/db", None, "paused"),
+        ("/srv/db:/db", "live", "live"),
+        ("/srv/db:/db:ro", None, "live"),
+        ("/srv/other:/db", None, "live"),
+    ],
+)
+def test_safest_mode_of_a_volumes_writers_applies(mount: str, mode: str | None, expected: str) -> None:
+    labels = {"corral.backup": "never", "corral.backup.keep": "invalid"}
+    labels |= {"corral.backup.mode": mode} if mode else {}
+    other = {"launch": launch(data_volumes=(mount,), requested_host_id=1, labels=labels)}
+    (backup,) = backups_of(environment([writing("/srv/db", **LIVE), other]))
+    assert backup.mode == expected
+
+
+def test_mode_of_a_writer_applies_to_the_volumes_that_it_inherits() -> None:
+    assert [each.mode for each in backups_of(environment([with_provider(**LIVE)]))] == ["paused", "paused"]
+
+
+@pytest.mark.parametrize(
+    ("desired", "status", "starts", "expected"),
+    [("running", "created", 0, "paused"), ("removed", "running", 1, "paused"), ("stopped", "exited", 1, "live")],
+)
+def test_mode_of_a_writer_counts_while_it_may_run(desired: Any, status: Any, starts: int, expected: str) -> None:
+    state = environment([writing("data", **LIVE), writing("data")])
+    row = next(each for each in state.containers.values() if each.title == "shop_s1_1")
+    row = replace(row, desired=desired, seen=replace(row.seen, status=status, starts=starts))
+    (backup,) = backups_of(replace(state, containers={**state.containers, row.id: row}))
+    assert backup.mode == expected
