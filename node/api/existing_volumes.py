@@ -119,8 +119,8 @@ def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.
         raise ApiError(
             "InvalidOption",
             f"{writer} has `volumes_from` {provider}, whose volumes are neither kept nor backed up because of its label"
-            f" {MOVE_LABEL}=always: remove that label; or, if {writer} keeps no data in them, give {writer} the label"
-            f" {VOLUMES_FROM_LABEL}=disposable",
+            f" {MOVE_LABEL}=always: if they hold data, remove that label; if they hold only code or a cache, give"
+            f" {writer} the label {VOLUMES_FROM_LABEL}=disposable",
         )
     launches = launches_of(config.launch, config.sidekicks)
     if sum(len(each.data_volumes) for each in launches) <= MAX_VOLUMES:  # The state has not refused larger ones yet.
