@@ -32,6 +32,7 @@ from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
 from node.api.definitions.usage import USAGE_FILE
+from node.api.definitions.volumes import prepare_volumes
 from node.api.derived.conditions import CONDITION, container_condition, describe_unknown_condition
 from node.api.derived.container_states import container_message
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
@@ -179,8 +180,8 @@ def _labels(call: Call, row: Container) -> Iterator[Label | None]:
 
 
 def _volumes(call: Call, row: Container) -> Iterator[Volume | None]:
-    yield from call.index.precompute(volumes_on, row.host_id)
-    known = call.index.found(volumes_on, row.host_id)
+    yield from prepare_volumes(call.index, row.host_id or 0)
+    known = call.index.found(volumes_on, row.host_id or 0)
     numbers = dict.fromkeys(mount.volume_id for mount in mounts_of(row))
     yield from (known[number] for number in numbers if number in known)
 
