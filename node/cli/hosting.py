@@ -241,10 +241,31 @@ def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]
     Enter the block before contacting a cluster: a host that is admitted and then cannot save its identity would remain
     a member that never starts. Raises CliError if the folder is in use or not writable.
     """
-    from node.store.identity import DataFolder, FolderInUseError
+    from node.store.identity import DataFolder
 
     folder = DataFolder(daemon_settings.folders.data)
     existed = folder.path.exists()
+    try:
+        _lock(folder, daemon_settings)
+        yield folder
+    finally:
+        if not existed:
+            _discard_new_folder(folder)
+        folder.release()
+
+
+def _discard_new_folder(folder: "DataFolder") -> None:
+    """Remove a folder that is still unused, unless another process has locked it."""
+    from node.store.identity import FolderInUseError
+
+    with suppress(OSError, FolderInUseError):
+        folder.acquire()  # Ctrl-C may have come between the creation of the folder and its lock.
+        folder.discard_if_fresh()
+
+
+def _lock(folder: "DataFolder", daemon_settings: DaemonSettings) -> None:
+    from node.store.identity import FolderInUseError
+
     try:
         folder.acquire()
     except FolderInUseError as error:
@@ -255,14 +276,6 @@ def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]
         raise CliError(
             "the data folder cannot be used", why, "run this as root, or choose another --data-dir"
         ) from None
-    try:
-        yield folder
-    finally:
-        folder.release()
-        if not existed and not folder.identity_file.exists():
-            with suppress(OSError):
-                (folder.path / "lock").unlink()
-                folder.path.rmdir()
 
 
 def choose_address(wanted: str | None, overlay_network: str) -> "AdvertiseAddress":

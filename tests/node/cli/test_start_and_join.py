@@ -227,6 +227,18 @@ def test_folder_that_was_held_for_nothing_goes_again(tmp_path: Path) -> None:
     assert not where.folders.data.exists()
 
 
+def test_new_folder_is_removed_after_an_interrupt_before_its_lock(tmp_path: Path) -> None:
+    def interrupt(*_: object) -> None:
+        if where.folders.data.exists():
+            raise KeyboardInterrupt  # This also uninstalls the hook.
+
+    where = place(tmp_path)
+    sys.setprofile(interrupt)
+    with pytest.raises(KeyboardInterrupt), locked_data_folder(where):
+        pass
+    assert not where.folders.data.exists()
+
+
 def test_folder_that_was_there_stays(tmp_path: Path) -> None:
     where = place(tmp_path)
     where.folders.data.mkdir()
