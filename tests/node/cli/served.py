@@ -28,7 +28,7 @@ from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.redeploys.releases import plan_release
 from node.capabilities.redeploys.rollbacks import StackView
 from node.capabilities.volumes.inventory import VolumeInventory
-from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
+from node.commands import AnyCommand, Batch, HealthVerdict, RecordAudit, ReportHealth
 from node.engine.memory import MemoryEngine, _MemoryContainer
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.http.server.server import serve
@@ -78,9 +78,9 @@ class SettlingReplica(FakeReplica):
         }
 
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
-        """Take a command, then settle."""
+        """Take a command, then settle. Audit records come on a timer, and must not undo what a test has set up."""
         result = await super().submit(command, timeout=timeout)
-        if self.settles:
+        if self.settles and not isinstance(command, RecordAudit):
             self.settle()
         return result
 
