@@ -13,13 +13,13 @@ from node.api.definitions.common import account_of, common_fields, common_values
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.api.definitions.stacks import environment_for_new
-from node.capabilities.volumes.plan.backups import HostVolume, schedule_of, with_safest_mode
+from node.capabilities.volumes.plan.backups import HostVolume, safest_mode, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
 from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
-from node.state.rules.backups import MAX_COMMAND, container_settings, read_schedule
+from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
@@ -70,28 +70,37 @@ def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
     return TaskVolume(title=title, name=title, snapshot=snapshot)
 
 
+def _valid_schedule(state: State, row: Container | None) -> BackupSchedule:
+    """Return the backup settings of a container, or the defaults for None. Raises ApiError if they are invalid."""
+    if isinstance(found := schedule_of(state, row) if row else read_schedule({}), str):
+        raise ApiError("InvalidOption", f"{row and row.title}: {found}")
+    return found
+
+
 async def _with_consistency(
     state: State, command: CreateVolumeTask, known: Sequence[HostVolume], data: Input
 ) -> CreateVolumeTask:
     """Set a backup's mode and pre-backup command; defaults are those of a container that writes to the volumes.
 
-    If their writers have different modes, the safest applies.
+    If their writers have different modes, the safest applies. Raises ApiError for invalid settings, except those of a
+    stopped container beside a running one.
     """
 
     def rank(row: Container) -> tuple[bool, bool]:
         return row.desired == "running", bool(container_settings(row, state.services.get(row.service_id or 0)))
 
-    rows = (row for each in known if each.host.id == command.host_id for row in each.writers)
-    row = max(rows, key=rank, default=None)
-    if isinstance(wanted := schedule_of(state, row) if row else read_schedule({}), str):
-        raise ApiError("InvalidOption", f"{row and row.title}: {wanted}")
+    users = [each.writers for each in known if each.host.id == command.host_id and each.writers]
+    chosen = [max(rows, key=rank) for rows in users]
+    running = {row.id: row for rows in users for row in rows if row.desired == "running"}
+    async for writer in with_checkpoints((*chosen, *running.values())):
+        _valid_schedule(state, writer)
+    row = max(chosen, key=rank, default=None)
+    wanted = _valid_schedule(state, row)
     pre_command = data.get("command")
     if pre_command is None:
         pre_command = wanted.command if row and row.desired == "running" else ""
     backup = replace(command, mode=wanted.mode, command=pre_command, container_id=row.id if row else 0)
-    if data.get("mode"):
-        return replace(backup, mode=data["mode"])
-    return await in_slices(with_safest_mode(state, backup))
+    return replace(backup, mode=data.get("mode") or await in_slices(safest_mode(state, backup)))
 
 
 async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[str]) -> None:

@@ -30,7 +30,7 @@ from node.capabilities.volumes.backups.restic import (
 )
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
 from node.capabilities.volumes.foreign import check_foreign_volumes
-from node.capabilities.volumes.plan.backups import volumes_of_other_schedules
+from node.capabilities.volumes.plan.backups import safest_mode, volumes_of_other_schedules
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, REPLACING
@@ -202,6 +202,7 @@ class VolumeTaskRun:
             await self._run_command()
         if self.task.mode == "live":
             series = {volume: await self._save(volume, place) for volume, place in places.items()}
+            await self._check_new_writers()
         else:
             since, parents = await self.offload(flush, places.values()), self._earlier.parents
             for volume, place in places.items():
@@ -215,6 +216,13 @@ class VolumeTaskRun:
             await self._forget_temporary()
             for volume, tag in series.items() if self.task.keep else ():
                 await self._forget_old(volume, tag)
+
+    async def _check_new_writers(self) -> None:
+        """Fail the backup if a writer that needs a safer mode has been deployed since the mode was chosen."""
+        needed = await in_slices(safest_mode(self.quiescer.state(), self.task, since=self.task.created))
+        if needed != self.task.mode:
+            why = f"a container that needs the mode {needed} has begun to use the data since this backup was requested"
+            raise EngineError("invalid", f"{why}: back up again")
 
     async def _commit(self) -> None:
         """Add the commit marker, once the cluster has confirmed that this host still has the task.

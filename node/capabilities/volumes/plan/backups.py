@@ -349,7 +349,8 @@ def next_backup(
 ) -> Steps[tuple[int, CreateVolumeTask] | None]:
     """Return (due time, command) for a host's next scheduled backup, or None if there is none.
 
-    The containers with the ids `skipped` are left out. The caller must fill in the command's `uuid`.
+    The containers with the ids `skipped` are left out. The caller must fill in the command's `uuid`. Its mode is final
+    only once the backup is due.
     """
     found = []
     for each in () if state.cluster.is_paused else (yield from _scheduled(state, host.id)):
@@ -379,34 +380,38 @@ def next_backup(
     if not found:
         return None
     due, command = min(found, key=lambda each: each[0])
-    return due, (yield from with_safest_mode(state, command))
+    mode = (yield from safest_mode(state, command)) if due <= now else command.mode
+    return due, msgspec.structs.replace(command, mode=mode)
 
 
-def with_safest_mode(state: State, backup: CreateVolumeTask) -> Steps[CreateVolumeTask]:
-    """Return a backup with the safest of its own mode and those of all containers that can write to its volumes.
+def safest_mode(state: State, backup: CreateVolumeTask | VolumeTask, *, since: int = 0) -> Steps[BackupMode]:
+    """Return the safest of a backup's own mode and those of all containers that can write to its volumes.
 
-    Otherwise a helper's mode `live` could make an inconsistent snapshot the latest one of a database's volume.
+    Otherwise a helper's mode `live` could make an inconsistent snapshot the latest one of a database's volume. Stopped
+    containers count too, since they may be started during the backup. Those created before `since` do not.
     """
     modes: tuple[BackupMode, ...] = get_args(BackupMode)
     mounts, safest = InheritedMounts(state), modes.index(backup.mode)
-    for row in [row for row in state.containers.values() if row.host_id == backup.host_id]:
+    for row in [row for row in state.containers.values() if row.host_id == backup.host_id and row.removed is None]:
         yield
         wanted = _settings_of(state, row).get("mode")
         needed = modes.index(wanted if wanted in modes else DEFAULT_SETTINGS["mode"])
-        if needed <= safest or row.launch.is_system or not _may_run(state, row):
+        if not _may_run(state, row):
+            needed = min(needed, modes.index("paused"))  # It must not cause an outage of the running writers.
+        if needed <= safest or row.launch.is_system or row.created < since:
             continue
         for name in _written_names(mounts.effective(row)):
             yield
             if any(overlap(name, each.name) for each in backup.volumes):
                 safest = needed
-    return msgspec.structs.replace(backup, mode=modes[safest])
+    return modes[safest]
 
 
 def _may_run(state: State, row: Container) -> bool:
     """Whether a container runs, is about to, or belongs to a scheduled job, whose next run may start at any time."""
     service = state.services.get(row.service_id or 0)
     is_scheduled = service is not None and service.schedule is not None
-    return row.removed is None and (row.seen.status == "running" or is_wanted(row) or is_scheduled)
+    return row.seen.status == "running" or is_wanted(row) or is_scheduled
 
 
 def check_command(state: State, environment_id: int) -> CreateVolumeTask | None:

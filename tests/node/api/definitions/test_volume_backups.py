@@ -1,6 +1,7 @@
 """What the API says of the backups of a volume."""
 
 import pytest
+from msgspec.structs import replace
 
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import launch, with_service
@@ -55,6 +56,17 @@ async def test_only_the_request_can_weaken_the_mode_of_a_writer(given: dict[str,
     client = Client(FakeReplica(environment([writing("data"), writing("data", **LIVE)])), is_local=True)
     body = {"operation": "backup", "hostId": "1h1", "volumes": ["data"], **given}
     assert (await client.post("/v1/projects/1a5/volumetasks", body)).body["mode"] == expected
+
+
+@pytest.mark.parametrize("volume", ["data", "wal"])
+@pytest.mark.parametrize("title", ["shop_s0_1", "shop_s1_1"])
+async def test_backup_is_refused_if_any_writer_has_invalid_settings(volume: str, title: str) -> None:
+    state = environment([writing("data", **LIVE), writing(volume, **LIVE)])
+    row = next(each for each in state.containers.values() if each.title == title)
+    row = replace(row, launch=replace(row.launch, labels=row.launch.labels | {"corral.backup.mode": "stoped"}))
+    client = Client(FakeReplica(replace(state, containers={**state.containers, row.id: row})), is_local=True)
+    body = {"operation": "backup", "hostId": "1h1", "volumes": sorted({"data", volume})}
+    assert (await client.post("/v1/projects/1a5/volumetasks", body)).body["detail"].startswith(f"{title}: ")
 
 
 DISPOSABLE = {"labels": {"corral.move": "always"}}

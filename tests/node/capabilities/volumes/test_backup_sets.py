@@ -16,6 +16,7 @@ from node.commands import CreateVolumeTask
 from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State
 from node.plan.leader.builder import finish
 from tests.fakes.states import done, launch, with_service
+from tests.node.plan.leader.services.test_lifecycle import NOW
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import with_database
 
@@ -44,7 +45,7 @@ def environment(services: list[dict[str, Any]]) -> State:
 
 def backups_of(state: State) -> list[CreateVolumeTask]:
     found = dict[int, CreateVolumeTask]()
-    while due := finish(next_backup(state, state.hosts[1], state.last_at + FIRST_MS, skipped=found)):
+    while due := finish(next_backup(state, state.hosts[1], NOW + FIRST_MS, skipped=found)):
         found[due[1].container_id] = due[1]
     return list(found.values())
 
@@ -149,10 +150,13 @@ def test_mode_of_a_writer_applies_to_the_volumes_that_it_inherits() -> None:
 
 @pytest.mark.parametrize(
     ("desired", "status", "starts", "expected"),
-    [("running", "created", 0, "paused"), ("removed", "running", 1, "paused"), ("stopped", "exited", 1, "live")],
+    [("running", "created", 0, "stopped"), ("removed", "running", 1, "stopped"), ("stopped", "exited", 1, "paused")],
 )
-def test_mode_of_a_writer_counts_while_it_may_run(desired: Any, status: Any, starts: int, expected: str) -> None:
-    state = environment([writing("data", **LIVE), writing("data")])
+def test_stopped_writer_prevents_a_live_backup_but_stops_no_other(
+    desired: Any, status: Any, starts: int, expected: str
+) -> None:
+    labels = {"corral.backup": "never", "corral.backup.mode": "stopped"}
+    state = environment([writing("data", **LIVE), writing("data", labels=labels)])
     row = next(each for each in state.containers.values() if each.title == "shop_s1_1")
     row = replace(row, desired=desired, seen=replace(row.seen, status=status, starts=starts))
     (backup,) = backups_of(replace(state, containers={**state.containers, row.id: row}))

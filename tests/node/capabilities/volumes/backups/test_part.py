@@ -28,13 +28,15 @@ from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
 from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic, ResticError, open_repository
 from node.capabilities.volumes.backups.swapping import make_staging, swap_all
-from node.commands import Observation, RemoveHost, ReportContainers
+from node.commands import Batch, Observation, RemoveHost, ReportContainers
 from node.config import Folders
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
 from node.plan.host.spec import render_spec
+from node.plan.leader.rounds import ClusterView
 from node.ports import EngineError, EngineVolume, MountingContainer
 from node.runtime.processes import open_program
+from tests.fakes.planning import plan
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id, with_service
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
@@ -134,6 +136,7 @@ async def until(is_so: Callable[[], bool]) -> None:
 async def site(empty: Path, tmp_path: Path) -> Site:
     location = str(shutil.copytree(empty, tmp_path / "repository"))
     replica = with_database(location)
+    replica.now += 1  # The database is older than any task.
     engine, spec = MemoryEngine(replica.now_ms), render_spec(replica.state.containers[1], replica.state)
     await engine.pull(spec.launch.image)
     await engine.start(made := await engine.create(replace(spec, network="none", address=None)))
@@ -527,7 +530,7 @@ async def test_retention_of_one_schedule_leaves_the_backups_of_another_whole(sit
     state = with_service(site.replica.state, "server", scale=1, **writing("data", "wal", **HOURLY))
     state = with_service(state, "archiver", scale=1, **writing("wal", labels={"corral.backup": "2h"}))
     site.replica = FakeReplica(settled(state))
-    site.replica.now = site.replica.state.last_at
+    site.replica.now = max(row.created for row in site.replica.state.containers.values()) + 1
     data, wal = (replace(DB, title=each, name=each) for each in ("data", "wal"))
     async with site.daemon():
         for each in ((data, wal), (wal,), (wal,)):
@@ -535,3 +538,23 @@ async def test_retention_of_one_schedule_leaves_the_backups_of_another_whole(sit
     latest, *whole = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
     assert (latest.volume, sorted(each.volume for each in whole)) == ("wal", ["data", "wal"])
     assert whole[0].backup == whole[1].backup
+
+
+@pytest.mark.parametrize("arrival", ["before the request", "in the queue", "during the copy"])
+async def test_live_backup_does_not_count_if_a_writer_arrives_after_the_request(site: Site, arrival: str) -> None:
+    replica, is_good = site.replica, arrival == "before the request"
+
+    def deploy_if(moment: str) -> None:
+        if moment == arrival:
+            replica.restore(with_service(replica.state, "late", scale=1, **writing("spool")))
+            replica.apply(Batch(commands=tuple(plan(replica.state, ClusterView(), replica.now, replica.rng))))
+        replica.now += 1
+
+    deploy_if("before the request")
+    task_id = replica.apply(task(mode="live", volumes=(replace(DB, name="spool"),))).id
+    deploy_if("in the queue")
+    async with site.daemon():
+        await until((site.files.root / "spool").exists)
+        deploy_if("during the copy")
+        ended = await site.ends(task_id)
+    assert ("needs the mode paused" in ended.message, bool(await whole_snapshots(site))) == (not is_good, is_good)
