@@ -17,7 +17,7 @@ from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, St
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.runtime.checkpoints import with_checkpoints
-from node.state.resources.inherited_mounts import VOLUMES_FROM_LABEL, effective_launches, unaccepted_provider
+from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volumes import (
     MAX_NAME,
@@ -113,15 +113,6 @@ def _follows_data(launches: Sequence[LaunchConfig]) -> bool:
 
 
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
-    """Return a service's unit; raise ApiError if one container's label would give up another's data."""
-    if found := unaccepted_provider(config.launch, config.sidekicks):
-        writer, provider = ((each or name)[:MAX_NAME] for each in found)
-        raise ApiError(
-            "InvalidOption",
-            f"{writer} has `volumes_from` {provider}, whose volumes are neither kept nor backed up because of its label"
-            f" {MOVE_LABEL}=always: if they hold data, remove that label; if they hold only code or a cache, give"
-            f" {writer} the label {VOLUMES_FROM_LABEL}=disposable",
-        )
     launches = launches_of(config.launch, config.sidekicks)
     if sum(len(each.data_volumes) for each in launches) <= MAX_VOLUMES:  # The state has not refused larger ones yet.
         launches = effective_launches(config.launch, config.sidekicks)

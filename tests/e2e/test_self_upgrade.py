@@ -23,6 +23,7 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.shop import PROJECT, ShopClient, copy_project
 from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
+from tests.e2e.test_database import SERVER, Database
 from tests.fakes.releases import CANNOT_START, write_wheel
 from tests.labs import own_lab
 
@@ -273,3 +274,40 @@ def test_shop_of_the_previous_release_takes_orders_throughout_the_upgrade(previo
             client.wait_acknowledged()
         assert all("Welcome" in client.request(host, "GET", "/")[1] for host in HOSTS)
         assert client.compare("h1") == {}
+
+
+@pytest.mark.tier(4)
+def test_database_of_the_previous_release_keeps_what_it_inherits(previous: InstallDir, tmp_path: Path) -> None:
+    """A sidekick with `corral.move=always` provides its data in a named volume, and other files in an anonymous one."""
+    server = SERVER | {"volumes": [], "volumes_from": ["files"]}
+    files = SERVER | {"volumes": [*SERVER["volumes"], "/dumps"], "command": "sleep 900", "stop_signal": "KILL"}
+    disposable = files | {"labels": {"corral.move": "always"}}
+    with _running(previous, tmp_path) as installed:
+        cluster, lab, database = installed.cluster, installed.cluster.lab, Database(installed.cluster, "older")
+        lab.load("postgres", *HOSTS)
+        offer_libraries(installed)
+        project = {"services": {"db": server, "files": disposable}, "volumes": {"data": {}}}
+        lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps(project))
+        lab.exec("h1", [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml", "up", "-d"], timeout=PATIENCE)
+        database.wait_ready(database.home())
+        lab.exec("h1", [CORRAL, "service", "upgrade", "older/db", "--label", "a=b"], timeout=PATIENCE)
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+        assert "service finish older/db`" in installed.upgrade("h1", "--finish").stderr
+        cluster.node("h1", "service", "finish", "older/db")
+
+        database.wait_ready(home := database.home())
+        database.sql(home, "CREATE TABLE rows AS SELECT pg_postmaster_start_time() AS started")
+        installed.upgrade("h1", "--finish").check_returncode()
+        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
+        cluster.node("h1", "host", "drain", home, check=False, timeout=200)
+        database.wait_ready(database.home())
+        assert database.sql(database.home(), "SELECT started = pg_postmaster_start_time() FROM rows") == "t"
+        cluster.node("h1", "host", "activate", home)
+        assert "older/db/files is suspended" in cluster.node("h1", "problems", "--json", check=False)
+
+        cluster.inside(home, database.name, "touch", "/dumps/monday")
+        assert "if they hold data, remove that label" in database.compose("up -d", db=server, files=disposable).stderr
+        database.compose("up -d", db=server, files=files).check_returncode()
+        database.wait_ready(home)
+        assert database.sql(home, "SELECT pg_ls_dir('/dumps') FROM rows") == "monday"
+        assert "suspended" not in cluster.node("h1", "problems", "--json", check=False)

@@ -1681,6 +1681,20 @@ BUGS: tuple[Bug, ...] = (
         "",
         ("twins",),
     ),
+    Bug(
+        "older provider gives up the data of another container",
+        "node.plan.leader.services.lifecycle",
+        "and needs_suspension(service):",
+        "and False:",
+        ("services",),
+    ),
+    Bug(
+        "older provider is suspended only in its service",
+        "node.state.tables.volume_moves",
+        "islice(_suspended_containers(txn, service), SUSPENSION_BATCH)",
+        "()",
+        ("services",),
+    ),
     *(
         Bug(name, module, old, new, ("schedules",))
         for name, module, old, new in (

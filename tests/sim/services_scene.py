@@ -130,6 +130,7 @@ class ServicesStory:
         chosen[:0] = [self._upgrade_sidekick] * 2 if self.service.sidekicks and self.kind != "balanced" else []
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
         chosen += [self._release_without_host] if self.kind == "global" else []
+        chosen += [self._inherit_volume] if self.kind in ("plain", "kept apart") else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -632,6 +633,36 @@ class ServicesStory:
         self._require(any(each.trouble for each in self.world.machines), "the release has waited for a dead host")
         await self._rest()
         self._require_image(image)
+
+    async def _inherit_volume(self) -> None:
+        """A service from feature level 4 writes to the volume of a disposable sidekick, and keeps it at level 5."""
+        world, level = self.world, self.world.state.feature_level
+        self._begin(0, 1000, may_storm=False)
+        self._repair_images()
+        plain = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}")
+        files = Sidekick(name="files", launch=replace(plain, data_volumes=("/db",), labels={"corral.move": "always"}))
+        launch = replace(plain, data_volumes_from_launch_configs=("files",))
+        world.state = replace(world.state, feature_level=4)
+        self._ask(c.CreateService(uuid="db", stack_id=1, name="db", launch=launch, sidekicks=(files,), scale=1))
+        self._ask(c.ActivateService(id=(service := max(world.state.services))))
+
+        async def find_volume() -> tuple[Machine, Container, str]:
+            await self._wait(15)
+            await self._until(lambda: (service, 1) in self._serving(), "the older service does not run")
+            row = next(each for each in world.rows() if each.sidekick == "files" and each.desired == "running")
+            machine = world.machines[(row.host_id or 0) - 1]
+            return machine, row, machine.engine.mounts_of(row.seen.external_id or "")["/db"]
+
+        home, provider, volume = await find_volume()
+        home.engine.touch(provider.seen.external_id or "", "/db/row")
+        await self._wait(2)
+        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
+        world.afflict(home, "without power", seconds := self.rng.choice([2, 60]))
+        await self._wait(seconds)
+        self._by_hand(provider, "removed")
+        machine, _, later = await find_volume()
+        self._require((machine.id, later) == (home.id, volume), "a container runs without the data that it inherits")
+        self._ask(c.RemoveService(id=service))
 
     # What acts have in common.
 

@@ -18,6 +18,7 @@ from node.config import is_loopback
 from node.http.server.errors import ApiError
 from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
 from node.plan.leader.self_upgrade import has_trouble
+from node.state.rules.disposable_providers import why_level_waits
 
 MAX_PART_CHARS = 768 * 1024
 """Most base64 characters in one uploaded part of the wheel."""
@@ -104,6 +105,13 @@ async def _upload(call: Call, row: Cluster, data: Input) -> Cluster:
     return row
 
 
+def _finish(call: Call, row: Cluster, data: Input) -> FinishClusterUpgrade:
+    # The state cannot refuse this: after a rollback, the earlier release would replay the command and accept it.
+    if why := why_level_waits(call.state):
+        raise ApiError("Conflict", why)
+    return FinishClusterUpgrade()
+
+
 def _upgrade(call: Call, row: Cluster, data: Input) -> Deferred:
     wheels = _wheels(call)
 
@@ -130,7 +138,7 @@ UPGRADE_ACTIONS = (
         "finishupgrade",
         _ACTIVE,
         output="cluster",
-        command=lambda call, row, data: FinishClusterUpgrade(),
+        command=_finish,
         when=lambda call, row: row.upgrade is not None and row.upgrade.state == "upgraded",
     ),
 )

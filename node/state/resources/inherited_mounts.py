@@ -5,23 +5,24 @@ That config keeps the container's own labels, and is never stored or sent to Doc
 """
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 from posixpath import normpath
 
 from msgspec.structs import replace
 
 from node.model import Container, LaunchConfig, Sidekick, State, VolumeOptions
-from node.state.resources.volumes import may_lose_data
 from node.state.units import MAX_SIDEKICKS, resolve_sidekick_name
 
-VOLUMES_FROM_LABEL = "corral.volumes_from"
-"""A container's label: with `disposable` it accepts providers that may lose their data, and keeps its own volumes."""
+
+def unit_by_name(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> dict[str, LaunchConfig]:
+    """Return the configs of a unit by name; the primary's name is empty."""
+    return {"": launch} | {each.name: each.launch for each in sidekicks}
 
 
 def effective_launches(launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> tuple[LaunchConfig, ...]:
     """Return the effective configs of a unit, the primary's first."""
-    unit = {"": launch} | {each.name: each.launch for each in sidekicks}
+    unit = unit_by_name(launch, sidekicks)
     return tuple(_with_mounts_of(each, [unit[name] for name in provider_names(each, unit)]) for each in unit.values())
 
 
@@ -36,22 +37,6 @@ def provider_names(launch: LaunchConfig, unit: Mapping[str, LaunchConfig]) -> li
             found.append(name)
             waiting += _distinct(unit[name].data_volumes_from_launch_configs)
     return found
-
-
-def unaccepted_provider(launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> tuple[str, str] | None:
-    """Return the names of a container and of a provider that may lose its data, unless the container accepts that.
-
-    A provider's label decides for all who inherit its volumes, so each of them must agree. This includes providers
-    that list no volumes, since their images may declare some. The primary's name is empty.
-    """
-    unit = {"": launch} | {each.name: each.launch for each in sidekicks}
-    for name, each in unit.items():
-        if may_lose_data(each) or each.labels.get(VOLUMES_FROM_LABEL) == "disposable":
-            continue
-        for provider in provider_names(each, unit):
-            if may_lose_data(unit[provider]):
-                return name, provider
-    return None
 
 
 @lru_cache(maxsize=32)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from node.lists import abbreviate
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
-from node.state.resources.inherited_mounts import effective_launches, provider_names
+from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
     MAX_NAME,
@@ -75,7 +75,7 @@ def _detached_data(
     `sidekicks` has all sidekicks, in their old order. Any change of a container's providers may replace its anonymous
     volumes, so these all count then.
     """
-    unit = {"": launch} | {each.name: each.launch for each in sidekicks}
+    unit = unit_by_name(launch, sidekicks)
     pairs = zip(effective_launches(old.launch, old.sidekicks), effective_launches(launch, sidekicks), strict=True)
     for before, after in pairs:
         if not may_lose_data(before) and not may_lose_data(after):

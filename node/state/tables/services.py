@@ -43,6 +43,7 @@ from node.state.rules.configs import (
     check_scale,
 )
 from node.state.rules.dependencies import check_dependencies
+from node.state.rules.disposable_providers import check_providers
 from node.state.rules.engine import check_for_engine
 from node.state.rules.networks import check_networks
 from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
@@ -159,6 +160,8 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         check_scale(command.scale)
         check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
         check_unit(command.name, launch, sidekicks)
+        if txn.feature_level >= 5:
+            check_providers(command.name, launch, sidekicks)
         for each in sidekicks:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
         launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)

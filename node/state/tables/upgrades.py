@@ -53,6 +53,7 @@ from node.state.resources.volumes import allows_overlap, anonymous_paths, shared
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
+from node.state.rules.disposable_providers import check_providers
 from node.state.rules.kept_data import abandoned_data, check_successor
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_single_writer, check_upgraded_writers, newly_contested_volume
@@ -123,9 +124,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     _check_times(command)
     sidekicks = _upgraded_sidekicks(row, command.sidekicks)
     if KINDS[row.kind].has_containers:
-        check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
-        check_unit(row.name, command.launch, sidekicks)
-        check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
+        _check_configs(txn, row, command.launch, sidekicks)
     check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
     row = _with_checked_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))
@@ -177,6 +176,14 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     )
     txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
     return done
+
+
+def _check_configs(txn: Txn, row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> None:
+    check_launches(txn, launches_of(launch, sidekicks), row.environment_id)
+    check_unit(row.name, launch, sidekicks)
+    if txn.feature_level >= 5:
+        check_providers(row.name, launch, sidekicks)
+    check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=launch))
 
 
 def _replicas(txn: Txn, service: Service) -> list[Container]:

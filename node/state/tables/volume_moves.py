@@ -6,11 +6,13 @@ marks the source's copy as outdated. The leader then schedules replacements as u
 does the work between the steps.
 """
 
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from itertools import groupby, islice
 
 from msgspec.structs import replace
 
-from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVolumeMove
+from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVolumeMove, SuspendMoveLabels
 from node.model import Container, Done, Hold, Host, RefusedError, Service, VolumeMove, VolumeTask
 from node.state.handlers import handles
 from node.state.jobs import without_host
@@ -23,6 +25,7 @@ from node.state.resources.migration_groups import (
     replaced_units,
 )
 from node.state.resources.volume_claims import check_unclaimed
+from node.state.rules.disposable_providers import suspended_providers, with_suspended_labels
 from node.state.rules.single_writer import with_slot_of
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
@@ -32,6 +35,8 @@ MAX_MOVES = 32
 MAX_ERROR = 500
 """Length at which the error message of a failed move is cut, in characters."""
 _PREVIOUS_STEP = {"copying": "waiting", "stopping": "copying", "done": "stopping"}
+SUSPENSION_BATCH = 100
+"""Maximum number of containers that one SuspendMoveLabels changes."""
 
 
 def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
@@ -46,7 +51,7 @@ def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...
     group = next((each for each in found if each.volumes == volumes), None)
     if group is None:
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
-    check_movable(group, services, txn.settings)
+    check_movable(group, services, txn.settings, txn.feature_level)
     check_target(source, target, group, rows.get(target.id, {}).values())
     if txn.feature_level < 5:
         _check_no_task_at_level_4(txn, source, target, volumes)
@@ -180,3 +185,30 @@ def release_volumes(txn: Txn, command: ReleaseVolumes) -> Done:
         raise RefusedError("Conflict", "that move is not over")
     txn.put(replace(host, holds=tuple(each for each in host.holds if each.owner != command.uuid)))
     return Done("host", host.id)
+
+
+@handles(SuspendMoveLabels)
+def suspend_move_labels(txn: Txn, command: SuspendMoveLabels) -> Done:
+    """Suspend the labels of a service's providers that lack consent, without replacing any container.
+
+    The service's own row changes after its last container, so the planner repeats the command until then.
+    """
+    service = txn.table(Service).get(command.id)
+    if service is None or service.removed is not None:
+        raise RefusedError("Conflict", f"service 1s{command.id} has been removed")
+    rows = list(islice(_suspended_containers(txn, service), SUSPENSION_BATCH))
+    for row in rows:
+        txn.put(row)
+    if len(rows) < SUSPENSION_BATCH:
+        txn.put(with_suspended_labels(service))
+    return Done("service", service.id)
+
+
+def _suspended_containers(txn: Txn, service: Service) -> Iterator[Container]:
+    units = defaultdict[str, dict[str, Container]](dict)
+    for _, row in sorted(txn.allocations.by_service.get(service.id, {}).items()):
+        if row.desired != "removed":  # The outdated volumes of a replaced container must not attract its successors.
+            units[row.deployment_unit][row.sidekick] = row
+    for configs, replicas in groupby(units.values(), lambda unit: {name: row.launch for name, row in unit.items()}):
+        launches = suspended_providers(configs)
+        yield from (replace(unit[name], launch=launch) for unit in replicas for name, launch in launches.items())

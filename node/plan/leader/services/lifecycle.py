@@ -15,6 +15,7 @@ from node.commands import (
     SetContainerDesired,
     SetServiceState,
     SingleCommand,
+    SuspendMoveLabels,
 )
 from node.model import Container, Service
 from node.plan.leader.builder import Failure, PlanBuilder, Steps
@@ -42,6 +43,7 @@ from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade, reconcile_detached
 from node.state.rules.affinity import is_global
+from node.state.rules.disposable_providers import needs_suspension
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
 
@@ -76,6 +78,9 @@ def _guard(
 
 
 def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
+    if plan.state.feature_level >= SuspendMoveLabels.SINCE and needs_suspension(service):
+        plan.emit(SuspendMoveLabels(id=service.id))  # Before any step that could replace a container without its data.
+        return "next plan"
     rows = units_of(plan, service)
     if service.launch.is_system and service.state != "removing":
         plan_system_service(plan, service, rows)

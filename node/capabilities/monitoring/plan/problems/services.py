@@ -6,6 +6,7 @@ besides the replicated state, such as which hosts do not answer. `now` is in Uni
 
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import starmap
 
 from msgspec.structs import replace
 
@@ -24,6 +25,7 @@ from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
+from node.state.rules.disposable_providers import explain_suspension, level_blockers
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
@@ -339,3 +341,26 @@ def _describe(row: Container) -> str:
         return f"{row.title} is {'paused' if seen.paused else f'not healthy: {unhealthy_reason(row)}'}"
     reason = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
     return f"{row.title}: {seen.message or reason or 'it is not ready after a long time'}"
+
+
+def notices_of_suspended_labels(state: State) -> Iterator[Problem | None]:
+    """Yield a notice for each service whose `corral.move=always` is, or waits to be, suspended; None is a pause."""
+
+    def notice(service: Service, what: str, advice: str) -> Problem:
+        return Problem(
+            key=f"label-suspended-{service.id}",
+            kind="label-suspended",
+            severity="notice",
+            environment_id=service.environment_id,
+            subject=ProblemSubject("service", service.id, _name_of(state, service)),
+            what=what,
+            since=service.created,
+            advice=advice,
+        )
+
+    yield from starmap(notice, level_blockers(state))
+    for service in (each for each in state.services.values() if each.sidekicks and each.removed is None):
+        yield None
+        if explanation := explain_suspension(_name_of(state, service), service.launch, service.sidekicks):
+            what, advice = explanation
+            yield notice(service, f"{what}; its containers wait for their hosts, and upgrades are refused", advice)
