@@ -384,21 +384,23 @@ def next_backup(
     return due, msgspec.structs.replace(command, mode=mode)
 
 
-def safest_mode(state: State, backup: CreateVolumeTask | VolumeTask, *, since: int = 0) -> Steps[BackupMode]:
+def safest_mode(state: State, backup: CreateVolumeTask | VolumeTask, *, since: int | None = None) -> Steps[BackupMode]:
     """Return the safest of a backup's own mode and those of all containers that can write to its volumes.
 
     Otherwise a helper's mode `live` could make an inconsistent snapshot the latest one of a database's volume. Stopped
-    containers count too, since they may be started during the backup. Those created before `since` do not.
+    containers count too, since they may be started during the backup. With `since`, only the containers
+    created from then on count, including removed ones that the state has not purged yet.
     """
     modes: tuple[BackupMode, ...] = get_args(BackupMode)
     mounts, safest = InheritedMounts(state), modes.index(backup.mode)
-    for row in [row for row in state.containers.values() if row.host_id == backup.host_id and row.removed is None]:
+    here = (row for row in state.containers.values() if row.host_id == backup.host_id)
+    for row in [row for row in here if (row.removed is None if since is None else row.created >= since)]:
         yield
         wanted = _settings_of(state, row).get("mode")
         needed = modes.index(wanted if wanted in modes else DEFAULT_SETTINGS["mode"])
         if not _may_run(state, row):
             needed = min(needed, modes.index("paused"))  # It must not cause an outage of the running writers.
-        if needed <= safest or row.launch.is_system or row.created < since:
+        if needed <= safest or row.launch.is_system:
             continue
         for name in _written_names(mounts.effective(row)):
             yield

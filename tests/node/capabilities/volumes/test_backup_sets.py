@@ -9,10 +9,11 @@ from node.capabilities.volumes.plan.backups import (
     FIRST_MS,
     failing_backups,
     next_backup,
+    safest_mode,
     volumes_in,
     volumes_of_other_schedules,
 )
-from node.commands import CreateVolumeTask
+from node.commands import CreateVolumeTask, RemoveService
 from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State
 from node.plan.leader.builder import finish
 from tests.fakes.states import done, launch, with_service
@@ -161,3 +162,10 @@ def test_stopped_writer_prevents_a_live_backup_but_stops_no_other(
     row = replace(row, desired=desired, seen=replace(row.seen, status=status, starts=starts))
     (backup,) = backups_of(replace(state, containers={**state.containers, row.id: row}))
     assert backup.mode == expected
+
+
+def test_removed_writer_counts_only_for_a_backup_that_is_older() -> None:
+    state = environment([writing("data", **LIVE), writing("data")])
+    state = settled(done(state, RemoveService(id=max(state.services))))
+    (backup,) = backups_of(state)
+    assert (backup.mode, finish(safest_mode(state, backup, since=0))) == ("live", "paused")
