@@ -68,14 +68,18 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
     if state.feature_level >= 5:
         return
     wanted = {row.id: row for row in state.containers.values() if row.desired != "removed"}
-    moving = {row.service_id for row in wanted.values() if row.replaces in wanted}
+    moving = {row.service_id: row for row in wanted.values() if row.replaces in wanted}
     for service in state.services.values():
         is_changing = service.upgrade is not None or service.id in moving
         if is_changing and service.removed is None and needs_suspension(service):
             path, change = path_of(state, service.id), "upgrade" if service.upgrade else "move"
             what = f"the features of this release wait for the {change} of {path}, whose volumes get new rules"
-            advice = f"if it works and has its data, run `node service finish {path}`; otherwise roll it back"
-            yield service, what, advice if service.upgrade else "wait for it, or activate the drained host again"
+            if service.upgrade:
+                advice = f"if it works and has its data, run `node service finish {path}`; otherwise roll it back"
+            else:
+                new = moving[service.id].id
+                advice = f"wait, or activate its old host and remove the new container: `node container rm 1i{new}`"
+            yield service, what, advice
 
 
 def why_level_waits(state: State) -> str | None:
