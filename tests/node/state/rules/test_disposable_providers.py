@@ -13,7 +13,7 @@ from node.plan.leader.rounds import Planner
 from node.state import apply
 from node.state.resources.volumes import data_on_host
 from node.state.tables.volume_moves import SUSPENSION_BATCH
-from tests.fakes.states import done, grown, launch, with_service, with_stack
+from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import ALL_UP, NOW, live, planned
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.plan.leader.test_features import heard
@@ -24,9 +24,9 @@ UPGRADED = heard(5, 5, 5)
 RAISE = c.RaiseFeatureLevel(level=5, hosts=(1, 2, 3))
 
 
-def provider(label: str | None) -> tuple[Sidekick]:
+def provider(label: str | None, mounts: tuple[str, ...] = ("data:/data",)) -> tuple[Sidekick]:
     labels = {"corral.move": label} if label else {}
-    return (Sidekick(name="files", launch=launch(data_volumes=("data:/data",), labels=labels)),)
+    return (Sidekick(name="files", launch=launch(data_volumes=mounts, labels=labels)),)
 
 
 def older_service(scale: int = 1) -> State:
@@ -77,6 +77,42 @@ def test_level_waits_for_a_move() -> None:
     state = planned(done(state, c.DrainHost(id=live(state)[0].host_id or 0)), Random(9))
     assert not plan_feature_level(state, UPGRADED)
     assert plan_feature_level(settled(state), UPGRADED) == (RAISE,)
+
+
+def test_advice_ends_the_move_of_a_stopped_service() -> None:
+    state = older_service()
+    home = live(state)[0].host_id or 0
+    state = settled(done(planned(done(state, c.DrainHost(id=home)), Random(9)), c.DeactivateService(id=1)))
+    new = int(explain_needed_level(state, UPGRADED, 5).partition("container rm 1i")[2].rstrip("`"))
+    state = settled(done(state, c.SetContainerDesired(id=new, desired="removed", why="")))
+    assert ({row.host_id for row in live(state)}, plan_feature_level(state, UPGRADED)) == ({home}, (RAISE,))
+
+
+@pytest.mark.parametrize("mounts", [("data:/data",), ("/srv/data:/data",), ()])
+def test_container_does_not_return_to_a_copy_from_before_the_label(mounts: tuple[str, ...]) -> None:
+    def write(state: State) -> State:
+        row = next(each for each in live(state) if each.sidekick)
+        row = replace(row, anonymous_volumes={} if mounts else {"/data": f"volume{row.id}"})
+        return replace(state, containers={**state.containers, row.id: row})
+
+    state = with_service(with_stack(grown(feature_level=4)), launch=WRITER, sidekicks=provider(None, mounts), scale=1)
+    state = write(settled(state))
+    first = live(state)[0].host_id or 0
+    label = c.UpgradeService(id=1, launch=WRITER, sidekicks=provider("always", mounts))
+    for command in (
+        label,
+        c.FinishUpgrade(id=1),
+        c.DrainHost(id=first),
+        c.SetHostState(id=first, state="active"),
+        RAISE,
+    ):
+        state = settled(done(state, command))
+    before = write(state)
+    state = done(before, c.SetContainerDesired(id=live(before)[0].id, desired="removed", why=""))
+    after = settled(carried_out(state, at=NOW))
+    old, new = ([(row.host_id, row.anonymous_volumes) for row in live(each)] for each in (before, after))
+    assert new == old
+    assert new[0][0] != first
 
 
 def test_level_does_not_wait_for_other_services() -> None:
