@@ -99,6 +99,8 @@ class LeaderLoop:
         self._idle_inputs: object = None
         self._idle_until = -inf
         self._planner = Planner()
+        self._planned_level = 0
+        """The feature level of the last round."""
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
 
@@ -232,6 +234,8 @@ class LeaderLoop:
 
     async def _plan_state(self, state: State, view: ClusterView) -> Round:
         """Run the planner; after an unexpected error log it and use a new planner."""
+        if state.feature_level != self._planned_level:  # New rules can apply to unchanged rows, so plan all again.
+            self._planner, self._planned_level = Planner(), state.feature_level
         try:
             planned = await in_slices(self._planner.steps(state, view, self._now_ms(), self._rng))
         except Exception as error:

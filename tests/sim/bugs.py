@@ -1684,8 +1684,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "older provider gives up the data of another container",
         "node.plan.leader.services.lifecycle",
-        "and needs_suspension(service):",
-        "and False:",
+        "if needs_suspension(plan.state, service):",
+        "if False:",
         ("services",),
     ),
     Bug(

@@ -93,8 +93,6 @@ class Planner:
         self._timers: dict[int, int] = {}
         """The `PlanBuilder.timers` of earlier rounds that have not expired."""
         self._resync_at = self._purge_at = self._balance_at = 0
-        self._resynced_level = 0
-        """The feature level at the last resync: a new level may have new rules for unchanged services."""
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
 
@@ -174,10 +172,10 @@ class Planner:
         self._given_up = given_up
         self._services.add(each for each, at in self._timers.items() if at <= now)
         self._timers = {each: at for each, at in self._timers.items() if at > now}
-        if _is_due(self._resync_at, now, RESYNC_INTERVAL_MS) or state.feature_level != self._resynced_level:
+        if _is_due(self._resync_at, now, RESYNC_INTERVAL_MS):
             self._services.add_all(state.services)
             self._unplaced.free()
-            self._resync_at, self._resynced_level = now + RESYNC_INTERVAL_MS, state.feature_level
+            self._resync_at = now + RESYNC_INTERVAL_MS
 
     def _note_lost(self, state: State, lost: frozenset[NodeId]) -> None:
         if changed := lost ^ self._lost:

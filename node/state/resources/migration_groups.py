@@ -90,7 +90,7 @@ def _volume_owners(host: Host, rows: Iterable[Container], services: Mapping[int,
 
 
 def check_movable(
-    group: MigrationGroup, services: Mapping[int, Service], settings: Mapping[str, str], feature_level: int
+    group: MigrationGroup, services: Mapping[int, Service], settings: Mapping[str, str], feature_level: int = 5
 ) -> None:
     """Raise RefusedError, which says what to do, unless the containers can start again on another host."""
     if len(group.volumes) > MAX_GROUP_VOLUMES:

@@ -50,7 +50,12 @@ def explain_suspension(service: str, launch: LaunchConfig, sidekicks: Sequence[S
     return None
 
 
-def needs_suspension(service: Service) -> bool:
+def needs_suspension(state: State, service: Service) -> bool:
+    """Whether the rule is in force, and an older service still breaks it."""
+    return state.feature_level >= 5 and _lacks_consent(service)
+
+
+def _lacks_consent(service: Service) -> bool:
     """Whether a provider lacks consent in any stored version of a service, since each can still have containers."""
     if not service.sidekicks:
         return False
@@ -71,7 +76,7 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
     moving = {row.service_id: row for row in wanted.values() if row.replaces in wanted}
     for service in state.services.values():
         is_changing = service.upgrade is not None or service.id in moving
-        if is_changing and service.removed is None and needs_suspension(service):
+        if is_changing and service.removed is None and _lacks_consent(service):
             path, change = path_of(state, service.id), "upgrade" if service.upgrade else "move"
             what = f"the features of this release wait for the {change} of {path}, whose volumes get new rules"
             if service.upgrade:

@@ -35,7 +35,7 @@ def check_arrival(state: State, source: Host, target: Host, group: MigrationGrou
 
     This is a generator that yields to let other tasks run; the caller must exhaust it.
     """
-    check_movable(group, state.services, state.settings, state.feature_level)
+    check_movable(group, state.services, state.settings)
     for service in (state.services[each] for each in group.service_ids):  # Also those that have no container now.
         launches = launches_of(service.launch, service.sidekicks)
         if not all(allows_host(each.labels, target.rule_labels) for each in launches):

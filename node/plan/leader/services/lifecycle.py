@@ -78,7 +78,7 @@ def _guard(
 
 
 def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
-    if plan.state.feature_level >= SuspendMoveLabels.SINCE and needs_suspension(service):
+    if needs_suspension(plan.state, service):
         plan.emit(SuspendMoveLabels(id=service.id))  # Before any step that could replace a container without its data.
         return "next plan"
     rows = units_of(plan, service)

@@ -9,12 +9,11 @@ from node import commands as c
 from node.capabilities.monitoring.plan.problems.services import notices_of_suspended_labels
 from node.model import Refused, Sidekick, State
 from node.plan.leader.features import explain_needed_level, plan_feature_level
-from node.plan.leader.rounds import Planner
 from node.state import apply
 from node.state.resources.volumes import data_on_host
 from node.state.tables.volume_moves import SUSPENSION_BATCH
 from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
-from tests.node.plan.leader.services.test_lifecycle import ALL_UP, NOW, live, planned
+from tests.node.plan.leader.services.test_lifecycle import NOW, live, planned
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.plan.leader.test_features import heard
 
@@ -46,13 +45,6 @@ def test_label_is_suspended_from_level_5_without_new_containers(scale: int) -> N
     assert after.containers.keys() == before.containers.keys()
     assert [each.name for each in data_on_host(after, live(after)[0].host_id or 0)] == ["data"]
     assert [each.subject.name for each in notices_of_suspended_labels(after) if each] == ["shop/web"]
-
-
-def test_idle_leader_suspends_the_label_as_soon_as_the_level_rises() -> None:
-    state, planner = older_service(), Planner()
-    assert not planner.round(state, ALL_UP, NOW, Random(1)).commands
-    state = done(state, RAISE)
-    assert planner.round(state, ALL_UP, NOW, Random(1)).commands == (c.SuspendMoveLabels(id=1),)
 
 
 def test_drain_right_after_the_level_has_risen_moves_nothing() -> None:
