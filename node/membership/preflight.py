@@ -98,6 +98,9 @@ async def check_local(local: LocalRequirements, ask_version: AskVersion) -> tupl
         check_port("peer port", "UDP", local.address, local.peer_port, "--peer-port"),
         check_disk(local.data_dir),
     ]
+    if local.peer_port and local.peer_port in (local.api_port, local.overlay_port):
+        detail = f"it is also the {'API' if local.peer_port == local.api_port else 'overlay'} port"
+        findings.append(Finding(f"peer port {local.peer_port}", "fail", detail, "choose another with --peer-port"))
     if local.overlay_port is not None:
         findings += [
             *await check_capabilities(version),

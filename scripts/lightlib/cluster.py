@@ -209,7 +209,10 @@ class LightCluster:
         """Return a new host, with ports of its own and nothing running."""
         number = len(self.nodes) + 1
         address, name = f"{self.network}.{number}", name or f"h{number}"
-        api_port, peer_port, dns_port = (free_port(address) for _ in range(3))
+        ports = set[int]()
+        while len(ports) < 3:  # A port stays free until the node starts, so it can be drawn twice.
+            ports.add(free_port(address))
+        api_port, peer_port, dns_port = ports
         folder = self.folder / f"h{number}"
         folder.mkdir(parents=True)
         node = LightNode(name, address, folder, api_port, peer_port, dns_port, release)

@@ -54,6 +54,12 @@ async def test_good_host_is_well_in_every_check(tmp_path: Path) -> None:
     assert not (tmp_path / "not").exists()
 
 
+@pytest.mark.parametrize("other", ["api", "overlay"])
+async def test_one_port_cannot_serve_two_purposes(tmp_path: Path, other: str) -> None:
+    findings = await preflight.check_local(local(tmp_path, peer=19_999, **{other: 19_999}), good_version)
+    assert f"it is also the {other} port" in [each.detail.lower() for each in findings if each.level == "fail"]
+
+
 async def test_port_in_use_is_named_with_the_way_to_find_its_holder(tmp_path: Path) -> None:
     with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
         tcp.bind((HERE, 0))
