@@ -55,6 +55,16 @@ def needs_suspension(state: State, service: Service) -> bool:
     return state.feature_level >= 5 and _lacks_consent(service)
 
 
+def _awaits_level(state: State, service: Service) -> bool:
+    """Whether a service breaks the rule, which is not yet in force."""
+    return state.feature_level < 5 and service.removed is None and _lacks_consent(service)
+
+
+def endangers_data(service: Service) -> bool:
+    """Whether a provider lacks consent in the present version of a service."""
+    return any(_unaccepted(unit_by_name(service.launch, service.sidekicks)))
+
+
 def _lacks_consent(service: Service) -> bool:
     """Whether a provider lacks consent in any stored version of a service, since each can still have containers."""
     if not service.sidekicks:
@@ -70,13 +80,13 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
     During an upgrade or a move, a disposable provider has two different copies of its volumes. A suspension would
     record both as the service's data, and a later container could start on the outdated one.
     """
-    if state.feature_level >= 5:
+    affected = [each for each in state.services.values() if _awaits_level(state, each)]
+    if not affected:
         return
     wanted = {row.id: row for row in state.containers.values() if row.desired != "removed"}
     moving = {row.service_id: row for row in wanted.values() if row.replaces in wanted}
-    for service in state.services.values():
-        is_changing = service.upgrade is not None or service.id in moving
-        if is_changing and service.removed is None and _lacks_consent(service):
+    for service in affected:
+        if service.upgrade is not None or service.id in moving:
             path, change = path_of(state, service.id), "upgrade" if service.upgrade else "move"
             what = f"the features of this release wait for the {change} of {path}, whose volumes get new rules"
             if service.upgrade:

@@ -47,6 +47,11 @@ def test_label_is_suspended_from_level_5_without_new_containers(scale: int) -> N
     assert [each.subject.name for each in notices_of_suspended_labels(after) if each] == ["shop/web"]
 
 
+def test_service_has_a_notice_until_the_level_protects_it() -> None:
+    [notice] = filter(None, notices_of_suspended_labels(older_service()))
+    assert ("shop/web can lose" in notice.what, "node upgrade --finish" in notice.advice) == (True, True)
+
+
 def test_drain_right_after_the_level_has_risen_moves_nothing() -> None:
     before = done(older_service(), RAISE)
     after = settled(done(before, c.DrainHost(id=live(before)[0].host_id or 0)))

@@ -6,7 +6,6 @@ besides the replicated state, such as which hosts do not answer. `now` is in Uni
 
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import starmap
 
 from msgspec.structs import replace
 
@@ -25,7 +24,7 @@ from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
-from node.state.rules.disposable_providers import explain_suspension, level_blockers
+from node.state.rules.disposable_providers import endangers_data, explain_suspension, level_blockers
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
@@ -358,9 +357,16 @@ def notices_of_suspended_labels(state: State) -> Iterator[Problem | None]:
             advice=advice,
         )
 
-    yield from starmap(notice, level_blockers(state))
+    blockers = {each[0].id: notice(*each) for each in level_blockers(state)}
     for service in (each for each in state.services.values() if each.sidekicks and each.removed is None):
         yield None
-        if explanation := explain_suspension(_name_of(state, service), service.launch, service.sidekicks):
+        name = _name_of(state, service)
+        if service.id in blockers:
+            yield blockers[service.id]
+        elif endangers_data(service):
+            what = f"{name} can lose what it writes through `volumes_from` to a container with corral.move=always"
+            yield notice(service, what, "upgrade all hosts and run `node upgrade --finish`, which suspends that label")
+        elif explanation := explain_suspension(name, service.launch, service.sidekicks):
             what, advice = explanation
+            advice += "; `node volume ls` shows any earlier copies on other hosts as outdated"
             yield notice(service, f"{what}; its containers wait for their hosts, and upgrades are refused", advice)
