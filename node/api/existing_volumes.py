@@ -35,12 +35,15 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.bounds import MAX_VOLUMES
 from node.state.rules.databases import untracked_data_directory
+from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
 """Most hosts that an error names."""
+MAX_LABEL_REMOVALS = 8
+"""Most services with data that one command takes `corral.move=always` from: the state scans all volumes for each."""
 _PIN = "choose one host, as with `node compose up --on HOST` or `node run --host HOST`"
 
 
@@ -73,11 +76,12 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     Raises ApiError if a host that could have the data is down or does not answer, if the data's home is
     ambiguous, if a volume exists only in another spelling, or if a database's folder could not be tracked.
     """
+    await _check_label_removals(call, command)
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
     shared = shared_folders(call.state.settings)
     wanted: dict[int, dict[str, _Unit]] = {}
-    async for unit in with_checkpoints(_units_in(call.state, command)):
+    async for unit in with_checkpoints(unit for each in _commands_in(command) for unit in _units_in(call.state, each)):
         _check_data_is_tracked(unit)
         for name in (name for each in unit.launches for name in local_data(each)):
             is_exempt_folder = is_folder(name) and (not is_privileged or is_within(name, shared))
@@ -88,6 +92,26 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     for environment_id, units in wanted.items():
         for name, host_ids in (await _find_homes(call, environment_id, units, is_privileged=is_privileged)).items():
             await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(host_ids))))
+
+
+async def _check_label_removals(call: Call, command: c.AnyCommand) -> None:
+    """Raise ApiError if `command` removes `corral.move=always` from too many services with data.
+
+    At feature level 4 the state can neither record where that data is nor refuse, so each one needs a confirmation.
+    """
+    count, losses = 0, list[str]()
+    async for upgrade in with_checkpoints(_commands_in(command)):
+        if isinstance(upgrade, c.UpgradeService) and (service := call.state.services.get(upgrade.id)):
+            rows = call.index.containers_of_service.get(service.id, ())
+            data = data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
+            losses += [f"{service.name} {data.warning}"] if data.warning and not upgrade.abandon_data else []
+            count += bool(data.trackable)
+    if losses and call.state.feature_level < c.RecordVolumeHomes.SINCE:
+        advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
+        raise ApiError("InvalidOption", f"{'; '.join(losses)}: {advice}", field="abandonData")
+    if count > MAX_LABEL_REMOVALS:
+        detail = f"at most {MAX_LABEL_REMOVALS} services with data can lose the label {MOVE_LABEL}=always at once"
+        raise ApiError("MaxLimitExceeded", f"{detail}: deploy this change in several steps")
 
 
 def _check_data_is_tracked(unit: _Unit) -> None:
@@ -119,8 +143,22 @@ def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.
     return _Unit(stack.environment_id, f"{stack.name}/{name}", launches)
 
 
+def _commands_in(command: c.AnyCommand) -> Iterator[c.AnyCommand]:
+    """Yield a command and all commands that are nested in it."""
+    yield command
+    nested: Sequence[c.AnyCommand | None] = ()
+    match command:
+        case c.UpgradeStack():
+            nested = command.changes
+        case c.DeployRelease():
+            nested = (command.upgrade, *command.changes)
+        case c.Batch():
+            nested = command.commands
+    yield from (found for each in nested if each is not None for found in _commands_in(each))
+
+
 def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
-    """Yield each unit that a command creates or upgrades."""
+    """Yield each unit that a command itself creates or upgrades."""
     match command:
         case c.CreateContainer():
             yield _Unit(command.environment_id, "/", (command.launch,))
@@ -135,12 +173,6 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
             yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):
             yield from (_unit_of(stack, each.name, each) for each in command.services)
-            yield from (found for each in command.changes for found in _units_in(state, each))
-        case c.DeployRelease():
-            nested = filter(None, (command.upgrade, *command.changes))
-            yield from (found for each in nested for found in _units_in(state, each))
-        case c.Batch():
-            yield from (found for each in command.commands for found in _units_in(state, each))
 
 
 async def _find_homes(

@@ -22,6 +22,7 @@ from node.state.resources.volumes import MOVE_LABEL, why_old_stops_first
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data, without_relative_paths
+from node.state.rules.move_label_removal import unlabelled_configs
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
 from node.state.service_kinds import runs_containers
@@ -422,6 +423,8 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
 def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
     """Name the volumes that a service loses, if all are relative paths that become read-only copies; else empty."""
     old, rest = running.service.config, (new.launch, new.sidekicks, running.anonymous_volumes)
+    if unlabelled_configs(old, new.launch, new.sidekicks):
+        return ""  # That can give up other data, which a consent for these paths must not cover.
     launches = launches_of(new.launch, new.sidekicks)
     copies = {
         one.target for each in launches for one in each.secrets if not any(at.volume_at(one.target) for at in launches)

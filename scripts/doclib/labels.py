@@ -49,8 +49,8 @@ SECTIONS = {
         f"{VOLUMES_LABEL}=shared": "Several containers may write to its volumes. Never use this for a database.",
         f"{VOLUMES_LABEL}=per-host": "Each host has its own copy of the volumes, and at most one container.",
         f"{MOVE_LABEL}=always": (
-            "The container may start on another host **without its data**. Each upgrade empties its anonymous volumes,"
-            " including the upgrade that removes this label."
+            "The container may start on another host **without its data**. Each upgrade empties its anonymous volumes."
+            " Removing the label keeps the named volumes and folders in use, and asks before it gives up other data."
         ),
         f"{MOVE_LABEL}={SUSPENDED}": (
             "Corral's replacement for `always` in a service from before 0.5.0, if that would give up what another"

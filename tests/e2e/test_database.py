@@ -280,6 +280,24 @@ def test_disposable_provider_does_not_cost_an_unrecognised_server_its_rows(datab
     assert not database.servers()
 
 
+def test_unlabelled_server_stays_on_the_copy_that_it_uses(cluster: Cluster, database: Database) -> None:
+    database.compose("up -d", db=SERVER).check_returncode()
+    database.wait_ready(old := database.home())
+    new = "h2" if old == "h3" else "h3"
+    database.compose(f"up -d --on {new}", db=SERVER | {"labels": {"corral.move": "always"}}).check_returncode()
+    database.wait_ready(new)
+    database.sql(new, "CREATE TABLE rows AS SELECT 1")
+    asked = database.compose("up -d --anywhere", db=SERVER)
+    assert (database.home(), f"earlier copy of unlabelled_data on {old}" in asked.stderr) == (new, True), asked.stderr
+    database.compose("up -d --anywhere --abandon-data", db=SERVER).check_returncode()
+    for scale in (0, 1):
+        cluster.node("h1", "service", "scale", f"unlabelled/db={scale}")
+    database.wait_ready(new)
+    assert database.sql(new, "TABLE rows") == "1"
+    listed = cluster.node("h1", "volume", "ls").splitlines()
+    assert [old in line for line in listed if "unlabelled_data" in line and "outdated" in line] == [True]
+
+
 def test_helper_does_not_make_a_live_backup_of_the_database(cluster: Cluster, database: Database) -> None:
     labels = {"corral.backup": "1m", "corral.backup.mode": "live", "corral.volumes": "shared"}
     helper = SERVER | {"command": "sleep 900", "stop_signal": "KILL", "labels": labels}

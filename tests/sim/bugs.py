@@ -1689,6 +1689,13 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "removal of the move label returns to an earlier copy",
+        "node.state.tables.upgrades",
+        "for host in recorded:",
+        "for host in ():",
+        ("services",),
+    ),
+    Bug(
         "older provider is suspended only in its service",
         "node.state.tables.volume_moves",
         "islice(_suspended_containers(txn, service), SUSPENSION_BATCH)",

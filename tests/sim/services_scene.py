@@ -130,7 +130,7 @@ class ServicesStory:
         chosen[:0] = [self._upgrade_sidekick] * 2 if self.service.sidekicks and self.kind != "balanced" else []
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
         chosen += [self._release_without_host] if self.kind == "global" else []
-        chosen += [self._inherit_volume] if self.kind in ("plain", "kept apart") else []
+        chosen += [self._inherit_volume, self._remove_move_label] if self.kind in ("plain", "kept apart") else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -662,6 +662,31 @@ class ServicesStory:
         self._by_hand(provider, "removed")
         machine, _, later = await find_volume()
         self._require((machine.id, later) == (home.id, volume), "a container runs without the data that it inherits")
+        self._ask(c.RemoveService(id=service))
+
+    async def _remove_move_label(self) -> None:
+        """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy."""
+        world = self.world
+        self._begin(0, 1000, may_storm=False)
+        plain = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", data_volumes=("cache:/cache",))
+        self._ask(c.CreateService(uuid="cache", stack_id=1, name="cache", launch=plain, scale=1))
+        service = max(world.state.services)
+
+        async def run_and_stop() -> int | None:
+            self._ask(c.ActivateService(id=service))
+            await self._wait(15)
+            await self._until(lambda: (service, 1) in self._serving(), "the service with a volume does not run")
+            self._ask(c.DeactivateService(id=service))
+            await self._until(lambda: world.state.services[service].state == "inactive", "it does not stop")
+            return next(row.host_id for row in world.rows() if row.service_id == service and row.desired != "removed")
+
+        first = await run_and_stop()
+        others = tuple(each for each in world.state.hosts if each != first)
+        disposable = replace(plain, labels={"corral.move": "always"}, valid_host_ids=others)
+        self._ask(c.UpgradeService(id=service, launch=disposable))
+        home = await run_and_stop()
+        self._ask(c.UpgradeService(id=service, launch=plain, abandon_data=True))
+        self._require(await run_and_stop() == home, "a container has left the copy of its volume that was in use")
         self._ask(c.RemoveService(id=service))
 
     # What acts have in common.

@@ -89,9 +89,7 @@ def _volume_owners(host: Host, rows: Iterable[Container], services: Mapping[int,
     yield from ((each.name, each.service_id) for each in host.anonymous_volumes if each.service_id in live)
 
 
-def check_movable(
-    group: MigrationGroup, services: Mapping[int, Service], settings: Mapping[str, str], feature_level: int = 5
-) -> None:
+def check_movable(group: MigrationGroup, services: Mapping[int, Service], settings: Mapping[str, str]) -> None:
     """Raise RefusedError, which says what to do, unless the containers can start again on another host."""
     if len(group.volumes) > MAX_GROUP_VOLUMES:
         message = f"{len(group.volumes)} volumes would have to move together, and at most {MAX_GROUP_VOLUMES} can"
@@ -100,7 +98,7 @@ def check_movable(
         if why := _why_container_stays(row):
             raise RefusedError("Conflict", f"{row.title} cannot move: {why}")
     for service in (services[each] for each in group.service_ids):
-        if why := next(_why_service_stays(service, shared_folders(settings), feature_level), None):
+        if why := next(_why_service_stays(service, shared_folders(settings)), None):
             raise RefusedError("Conflict", f"{service.name} cannot move: {why}")
 
 
@@ -116,7 +114,7 @@ def _why_container_stays(row: Container) -> str | None:
     return None
 
 
-def _why_service_stays(service: Service, shared: Collection[str], feature_level: int) -> Iterator[str]:
+def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[str]:
     if service.upgrade is not None or service.succession is not None:
         yield "finish its upgrade first, or roll it back"
     for launch in launches_of(service.launch, service.sidekicks):
@@ -127,9 +125,7 @@ def _why_service_stays(service: Service, shared: Collection[str], feature_level:
         if pinned_host(launch.labels):
             yield "a rule names its host; upgrade it without that, as with `node compose up -d -u -c --anywhere`"
         if MOVE_LABEL in launch.labels:
-            starts_empty = feature_level >= 5 and launch.labels[MOVE_LABEL] == "always"
-            warning = "; copy any anonymous volumes first, since that upgrade empties them" if starts_empty else ""
-            yield f"upgrade it without its label {MOVE_LABEL}{warning}"
+            yield f"upgrade it without its label {MOVE_LABEL}"
         for name, writes in sources_of(launch).items():
             if is_folder(name) and writes and not is_within(name, shared):
                 yield f"it writes to {name}, a folder that other programs may use too; put that data into a volume"

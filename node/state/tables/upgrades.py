@@ -55,6 +55,7 @@ from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.disposable_providers import check_providers
 from node.state.rules.kept_data import abandoned_data, check_successor
+from node.state.rules.move_label_removal import data_in_use, plan_label_removal
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_single_writer, check_upgraded_writers, newly_contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
@@ -126,8 +127,9 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     if KINDS[row.kind].has_containers:
         _check_configs(txn, row, command.launch, sidekicks)
     check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
-    _check_keeps_data(txn, row, command)
-    row = _with_checked_writers(txn, row, msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks))
+    upgraded = msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks)
+    row = _with_checked_writers(txn, row, upgraded)
+    _keep_data(txn, row, upgraded, is_confirmed=command.abandon_data)
     if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if may_upgrade(row) else None
@@ -233,15 +235,24 @@ def _refuse_no_image(*launches: LaunchConfig) -> None:
         raise RefusedError("InvalidAction", message)
 
 
-def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> None:
-    if command.abandon_data:
-        return
-    hosts = (host for host in txn.table(Host).values() if host.removed is None)
-    paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == service.id}
-    paths.update(anonymous_paths(txn.allocations.by_service.get(service.id, {}).values()))
-    if lost := abandoned_data(service, command.launch, command.sidekicks, sorted(paths), txn.feature_level):
-        message = f"{service.name} would start without its data in {lost}: keep that mount, or confirm this"
-        raise RefusedError("InvalidOption", message, "abandonData")
+def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool) -> None:
+    """Record the homes of data that an upgrade begins to track; refuse it, naming all losses, unless `is_confirmed`."""
+    rows = txn.allocations.by_service.get(before.id, {}).values()
+    losses = list[str]()
+    if not is_confirmed:
+        hosts = (host for host in txn.table(Host).values() if host.removed is None)
+        paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == before.id}
+        paths.update(anonymous_paths(rows))
+        if lost := abandoned_data(before, after.launch, after.sidekicks, sorted(paths), txn.feature_level):
+            losses.append(f"{before.name} would start without its data in {lost}: keep that mount, or confirm this")
+    if txn.feature_level >= 5:
+        data = data_in_use(txn.view(), before, rows, after.launch, after.sidekicks)
+        recorded, given_up = plan_label_removal(txn.view(), txn.allocations, after, data)
+        losses += given_up
+        for host in recorded:
+            txn.put(host)
+    if losses and not is_confirmed:
+        raise RefusedError("InvalidOption", "; ".join(losses), "abandonData")
 
 
 def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:

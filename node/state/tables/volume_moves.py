@@ -53,7 +53,7 @@ def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...
     group = next((each for each in found if each.volumes == volumes), None)
     if group is None:
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
-    check_movable(group, services, txn.settings, txn.feature_level)
+    check_movable(group, services, txn.settings)
     check_target(source, target, group, rows.get(target.id, {}).values())
     if txn.feature_level < 5:
         _check_no_task_at_level_4(txn, source, target, volumes)

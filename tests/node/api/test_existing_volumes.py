@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.api.existing_volumes import MAX_LABEL_REMOVALS
 from node.capabilities.volumes.inventory import MAX_VOLUMES, VolumeInventory
 from node.engine.memory import MemoryEngine
 from node.model import State
@@ -277,3 +278,23 @@ async def test_database_may_not_keep_its_data_below_a_mounted_system_folder(
     answer = await Site().create(**launch)
     is_named = f"its data in {refused_folder} " in str(answer.body)
     assert (answer.status, is_named) == ((422, True) if refused_folder else (201, False))
+
+
+@pytest.mark.parametrize(("level", "is_confirmed", "status"), [(4, False, 422), (4, True, 202), (5, False, 202)])
+async def test_removal_of_the_move_label_asks_while_no_home_can_be_recorded(
+    level: int, is_confirmed: bool, status: int
+) -> None:
+    site = Site(state=with_stack(grown(3, feature_level=level)))
+    await site.create(labels={"corral.move": "always"})
+    site = Site(state=after(site.replica.state))
+    body = {"inServiceStrategy": {"launchConfig": LAUNCH, "abandonData": is_confirmed}}
+    assert (await site.client.post(f"{PROJECT}/services/1s1?action=upgrade", body)).status == status
+
+
+@pytest.mark.parametrize(("count", "code"), [(MAX_LABEL_REMOVALS, None), (MAX_LABEL_REMOVALS + 1, "MaxLimitExceeded")])
+async def test_removals_of_the_move_label_in_one_command_are_bounded(count: int, code: str | None) -> None:
+    label, site = "corral.move=always", Site()
+    text = "".join(f"s{n}: {{image: a, volumes: ['v{n}:/v'], labels: [{label}]}}\n" for n in range(count))
+    await site.client.post(f"{PROJECT}/environments", {"name": "many", "dockerCompose": text, "startOnCreate": True})
+    site, body = Site(state=after(site.replica.state)), {"dockerCompose": text.replace(label, "")}
+    assert (await site.client.post(f"{PROJECT}/environments/1e2?action=upgrade", body)).body.get("code") == code

@@ -127,6 +127,13 @@ async def test_new_image_on_data_is_not_taken_back_unasked_but_new_settings_are(
         assert (shop.runs("db", 100), problems(shop)) == (True, [])
 
 
+async def test_rollback_does_not_take_the_move_label_from_data(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA, labels={"corral.move": "always"}))
+        assert "db may start without what it has written to rows" in str((await roll_back(shop)).body)
+
+
 async def with_text_file(shop: Shop) -> dict[str, Any]:
     """Return the launch fields of `./a.conf:/a.conf`."""
     give_key(shop.replica)
