@@ -280,22 +280,26 @@ def test_disposable_provider_does_not_cost_an_unrecognised_server_its_rows(datab
     assert not database.servers()
 
 
-def test_unlabelled_server_stays_on_the_copy_that_it_uses(cluster: Cluster, database: Database) -> None:
-    database.compose("up -d", db=SERVER).check_returncode()
-    database.wait_ready(old := database.home())
-    new = "h2" if old == "h3" else "h3"
-    database.compose(f"up -d --on {new}", db=SERVER | {"labels": {"corral.move": "always"}}).check_returncode()
-    database.wait_ready(new)
-    database.sql(new, "CREATE TABLE rows AS SELECT 1")
-    asked = database.compose("up -d --anywhere", db=SERVER)
-    assert (database.home(), f"earlier copy of unlabelled_data on {old}" in asked.stderr) == (new, True), asked.stderr
-    database.compose("up -d --anywhere --abandon-data", db=SERVER).check_returncode()
+@pytest.mark.parametrize("returns", [False, True])
+def test_unlabelled_server_gets_the_copy_that_the_user_chooses(cluster: Cluster, returns: bool) -> None:
+    database = Database(cluster, stack := "returning" if returns else "staying")
+    server = SERVER | {"volumes": [*SERVER["volumes"], "/run/postgresql"]} if returns else SERVER
+    disposable = server | {"labels": {"corral.move": "always"}}
+    for host, config in (("h2", server), ("h2", disposable), ("h3", disposable)):
+        database.compose(f"up -d --on {host}", db=config).check_returncode()
+        database.wait_ready(host)
+        database.sql(host, f"CREATE TABLE IF NOT EXISTS rows AS SELECT '{host}'")
+    asked = database.compose("up -d --anywhere", db=server)
+    assert (asked.returncode, database.home(), f"{stack}_data on h2" in asked.stderr) == (1, "h3", True), asked.stderr
+    chosen, where = ("h2", "--on h2") if returns else ("h3", "--anywhere")
+    database.compose(f"up -d {where} --abandon-data", db=server).check_returncode()
     for scale in (0, 1):
-        cluster.node("h1", "service", "scale", f"unlabelled/db={scale}")
-    database.wait_ready(new)
-    assert database.sql(new, "TABLE rows") == "1"
+        cluster.node("h1", "service", "scale", f"{stack}/db={scale}")
+    database.wait_ready(chosen)
+    assert database.sql(chosen, "TABLE rows") == chosen
     listed = cluster.node("h1", "volume", "ls").splitlines()
-    assert [old in line for line in listed if "unlabelled_data" in line and "outdated" in line] == [True]
+    assert [chosen in line for line in listed if f"{stack}_data" in line and "outdated" in line] == [False]
+    cluster.node("h1", "stack", "rm", stack, "--yes")
 
 
 def test_helper_does_not_make_a_live_backup_of_the_database(cluster: Cluster, database: Database) -> None:

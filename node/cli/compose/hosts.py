@@ -167,7 +167,7 @@ def _check_data_stays(project: Project, stack: RemoteStack) -> None:
     """Raise CliError if a service gets a rule for another host than the one with its data."""
     wanted = {name.lower(): host_of(each.config) for name, each in project.services.items()}
     moved = [each for each in stack.configs() if wanted.get(each.name.lower(), "") not in ("", host_of(each))]
-    for config in moved:
+    for config in (each for each in moved if not all(map(may_lose_data, _launches([each])))):
         host, row = wanted[config.name.lower()], stack.require(config.name)
         data = [name for launch in _launches([config]) for name in _data_of(launch, project)]
         data += [f"VOLUME {path}" for path in row.get("anonymousVolumes") or ()]
