@@ -35,6 +35,7 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.bounds import MAX_VOLUMES
 from node.state.rules.databases import untracked_data_directory
+from node.state.rules.kept_data import unmounted_data
 from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import has_data_per_host
@@ -98,17 +99,20 @@ async def _check_label_removals(call: Call, command: c.AnyCommand) -> None:
     """Raise ApiError if `command` removes `corral.move=always` from too many services with data.
 
     At feature level 4 the state can neither record where that data is nor refuse, so each one needs a confirmation.
+    That would cover all losses of the command, so the error names the others too.
     """
     count, losses = 0, list[str]()
     async for upgrade in with_checkpoints(_commands_in(command)):
         if isinstance(upgrade, c.UpgradeService) and (service := call.state.services.get(upgrade.id)):
             rows = call.index.containers_of_service.get(service.id, ())
             data = data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
-            losses += [f"{service.name} {data.warning}"] if data.warning and not upgrade.abandon_data else []
             count += bool(data.trackable)
-    if losses and call.state.feature_level < c.RecordVolumeHomes.SINCE:
-        advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
-        raise ApiError("InvalidOption", f"{'; '.join(losses)}: {advice}", field="abandonData")
+            if call.state.feature_level < c.RecordVolumeHomes.SINCE and not upgrade.abandon_data:
+                losses += unmounted_data(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
+                advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
+                losses += [f"{service.name} {data.warning}: {advice}"] if data.warning else []
+    if losses:
+        raise ApiError("InvalidOption", "; ".join(losses), field="abandonData")
     if count > MAX_LABEL_REMOVALS:
         detail = f"at most {MAX_LABEL_REMOVALS} services with data can lose the label {MOVE_LABEL}=always at once"
         raise ApiError("MaxLimitExceeded", f"{detail}: deploy this change in several steps")

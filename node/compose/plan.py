@@ -16,12 +16,13 @@ import msgspec
 
 from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.project import HASH, ComposeService, Project
+from node.lists import abbreviate
 from node.model import STEADY_MS, LaunchConfig, ServiceConfig
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import MOVE_LABEL, why_old_stops_first
+from node.state.resources.volumes import MOVE_LABEL, may_lose_data, sources_of, why_old_stops_first
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import abandoned_data, without_relative_paths
+from node.state.rules.kept_data import MAX_NAMED, abandoned_data, without_relative_paths
 from node.state.rules.move_label_removal import unlabelled_configs
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
@@ -186,6 +187,8 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     named = set(options.services or names)
     for_needed = PlanOptions(options.command, start_stopped=options.start_stopped)
     services = [_plan_service(name, project, stack, options if name in named else for_needed) for name in names]
+    if not options.is_atomic:
+        _check_keeps_data(services, stack)
     order = {} if options.is_atomic else _order(project, upgrades=any("upgrade" in each.steps for each in services))
     known = {name.lower() for name in project.names.values()}
     orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
@@ -195,6 +198,20 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
         _check_web_ports(services, stack)
     _note_lifted_restrictions([*services, *removals], stack)
     return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
+
+
+def _check_keeps_data(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
+    """Raise PlanError if an upgrade abandons data unasked. It names all that `abandon_data` would give up."""
+    losses, unlabelled = dict[str, str](), list[str]()
+    for each in plan:
+        if each.wanted and "upgrade" in each.steps and (running := stack.services.get(each.name.lower())):
+            old, new = running.service.config, each.wanted.config
+            losses[each.name] = abandoned_data(old, new.launch, new.sidekicks, running.anonymous_volumes)
+            unlabelled += [each.name] if unlabelled_configs(old, new.launch, new.sidekicks) else []
+    if first := next((each.name for each in plan if losses.get(each.name) and not each.abandons_data), None):
+        others = [f"{name} would start without {lost}" for name, lost in losses.items() if lost and name != first]
+        others += (f"{name} may lose data with its label {MOVE_LABEL}: deploy that separately" for name in unlabelled)
+        raise PlanError("data", first, "; ".join((losses[first], *others)))
 
 
 def _note_lifted_restrictions(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
@@ -415,9 +432,7 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         if options.is_release and not (options.is_atomic or options.abandon_data):
             planned.made_read_only = _made_read_only(running, wanted.config)
         planned.abandons_data = options.abandon_data or bool(planned.made_read_only)
-        planned.note = _note_on_data(
-            planned.name, running, wanted, replace(options, abandon_data=planned.abandons_data)
-        )
+        planned.note = _note_on_data(planned.name, running, wanted, options)
 
 
 def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
@@ -435,13 +450,17 @@ def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
 def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:
     old, new = running.service.config, wanted.config
     lost = abandoned_data(old, new.launch, new.sidekicks, running.anonymous_volumes)
-    if lost and not options.abandon_data and not options.is_atomic:
-        raise PlanError("data", name, lost)
     before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
     order = wanted.strategy.start_first and why_old_stops_first(before, after, running.anonymous_volumes)
     has_new_image = name in options.new_builds or [each.image for each in before] != [each.image for each in after]
     stale = _note_on_old_files(after, running.anonymous_volumes) if has_new_image else ""
-    return "; ".join(each for each in (lost and f"its data in {lost} is left behind", order, stale) if each)
+    unlabelled = ""
+    if unlabelled_configs(old, new.launch, new.sidekicks):
+        written = (source for each in before if may_lose_data(each) for source in sources_of(each))
+        names = abbreviate([*written, *(f"VOLUME {path}" for path in running.anonymous_volumes)], MAX_NAMED)
+        unlabelled = f"it loses the label {MOVE_LABEL}=always, so --abandon-data may give up {names or 'its volumes'}"
+    notes = (lost and f"its data in {lost} is left behind", order, unlabelled or stale)
+    return "; ".join(each for each in notes if each)
 
 
 def _note_on_old_files(launches: Sequence[LaunchConfig], anonymous: Collection[str]) -> str:

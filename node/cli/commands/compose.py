@@ -309,7 +309,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         return
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
     deployment.confirm_opened_domains(plan, yes=yes)
-    deployment.confirm_left_data(plan, yes=yes or options.abandon_data)
+    deployment.confirm_left_data(plan, yes=yes)
     if pull and (outdated := deployment.pull(names, cached=False)):
         plan = deployment.plan(services, replace(options, new_builds=outdated))
     apply = deployment.release if options.is_release else deployment.up

@@ -156,6 +156,7 @@ class RemoteStack:
             case "data":
                 why = f"the files no longer give it {error.why}"
                 try_ = "see `diff`, and check the folder, variables and -f of this command; --abandon-data goes on"
+                try_ += ", and with --plan it first shows what is left behind, also by --adopt"
                 return CliError(f"service {name} would start without its data", why, try_)
             case "hyphens" | "port":
                 return CliError(_IMPOSSIBLE[error.reason].format(name), error.why, error.advice)

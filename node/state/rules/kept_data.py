@@ -9,13 +9,14 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from node.lists import abbreviate
-from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
+from node.model import Container, LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack, State
 from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
     MAX_NAME,
     START_FIRST_LABEL,
     allows_overlap,
+    anonymous_paths,
     folder_keys,
     may_lose_data,
     mounts_with_targets,
@@ -65,6 +66,16 @@ def abandoned_data(
         found += (each for each in _detached_data(old, launch, upgraded, anonymous) if each not in listed)
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
     return abbreviate(names, MAX_NAMED)
+
+
+def unmounted_data(
+    state: State, old: Service, rows: Iterable[Container], launch: LaunchConfig, sidekicks: Sequence[Sidekick]
+) -> list[str]:
+    """Return the refusal for the `abandoned_data` of a service with the containers `rows`, as a list of at most one."""
+    hosts = (host for host in state.hosts.values() if host.removed is None)
+    paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == old.id}
+    lost = abandoned_data(old, launch, sidekicks, sorted(paths.union(anonymous_paths(rows))), state.feature_level)
+    return [f"{old.name} would start without its data in {lost}: keep that mount, or confirm this"] if lost else []
 
 
 def _detached_data(

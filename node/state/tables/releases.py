@@ -35,7 +35,7 @@ from node.state.tables.secret_files import secrets_by_name
 from node.state.tables.services import changeable_service, transition_service
 from node.state.tables.stack_secrets import drop_unused_stack_secrets
 from node.state.tables.stacks import prefix_refusals
-from node.state.tables.upgrades import has_served, upgrade_stack
+from node.state.tables.upgrades import DataLosses, has_served, upgrade_stack
 from node.state.txn import Txn
 from node.state.units import launches_of
 
@@ -199,9 +199,11 @@ def _own_service(txn: Txn, stack: Stack, service_id: int) -> Service:
 
 
 def _apply(txn: Txn, stack: Stack, changes: Sequence[c.ServiceCommand]) -> None:
+    losses = DataLosses(txn)
     for change in changes:
-        with prefix_refusals(_own_service(txn, stack, change.id).name):
+        with losses.collecting(), prefix_refusals(_own_service(txn, stack, change.id).name):
             HANDLERS[type(change)](txn, change)
+    losses.refuse()
 
 
 def _with_baseline(txn: Txn, stack: Stack) -> Stack:

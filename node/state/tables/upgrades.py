@@ -5,7 +5,8 @@ or rolled back. An upgrade may supersede an unfinished one, and inherits its rol
 replaced all containers and serves: a rollback leads to what served last.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 import msgspec
@@ -54,7 +55,7 @@ from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.disposable_providers import check_providers
-from node.state.rules.kept_data import abandoned_data, check_successor
+from node.state.rules.kept_data import check_successor, unmounted_data
 from node.state.rules.move_label_removal import data_in_use, plan_label_removal
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_single_writer, check_upgraded_writers, newly_contested_volume
@@ -89,6 +90,8 @@ MAX_INTERVAL_MS = 24 * 60 * 60 * 1000
 """Upper limit on the pause between batches, the timeout for an automatic rollback, and the monitoring time."""
 MIN_ROLLBACK_AFTER_MS = 1000
 """Shortest timeout for an automatic rollback; no container starts faster on a busy host."""
+MAX_NAMED_LOSSES = 10
+"""Most services whose data one refusal names."""
 
 
 def check_pace(service: ServiceConfig, pace: UpgradePace) -> None:
@@ -238,13 +241,7 @@ def _refuse_no_image(*launches: LaunchConfig) -> None:
 def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool) -> None:
     """Record the homes of data that an upgrade begins to track; refuse it, naming all losses, unless `is_confirmed`."""
     rows = txn.allocations.by_service.get(before.id, {}).values()
-    losses = list[str]()
-    if not is_confirmed:
-        hosts = (host for host in txn.table(Host).values() if host.removed is None)
-        paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == before.id}
-        paths.update(anonymous_paths(rows))
-        if lost := abandoned_data(before, after.launch, after.sidekicks, sorted(paths), txn.feature_level):
-            losses.append(f"{before.name} would start without its data in {lost}: keep that mount, or confirm this")
+    losses = [] if is_confirmed else unmounted_data(txn.view(), before, rows, after.launch, after.sidekicks)
     if txn.feature_level >= 5:
         data = data_in_use(txn.view(), before, rows, after.launch, after.sidekicks)
         recorded, given_up = plan_label_removal(txn.view(), txn.allocations, after, data)
@@ -518,6 +515,34 @@ def continue_upgrade(txn: Txn, command: ContinueUpgrade) -> Done:
     return transition_service(txn, changeable_service(txn, command.id), "continueupgrade")
 
 
+class DataLosses:
+    """The unconfirmed data losses of a command's upgrades. One confirmation covers all, so one refusal names all."""
+
+    def __init__(self, txn: Txn) -> None:
+        self._txn = txn
+        self._messages = list[str]()
+
+    @contextmanager
+    def collecting(self) -> Iterator[None]:
+        """Defer a refusal for lack of `abandon_data`, and any later one, which may hide another loss."""
+        try:
+            yield
+        except RefusedError as error:
+            if self._txn.feature_level >= 5 and error.refused.field == "abandonData":
+                self._messages.append(error.refused.message)
+            elif self._messages:
+                self._messages.append(f"correct this before you confirm: {error.refused.message}")
+            else:
+                raise
+
+    def refuse(self) -> None:
+        """Raise RefusedError if any refusal was deferred."""
+        if self._messages:
+            more = len(self._messages) - MAX_NAMED_LOSSES
+            rest = f"; and {more} more: upgrade fewer services at once to see them" if more > 0 else ""
+            raise RefusedError("InvalidOption", "; ".join(self._messages[:MAX_NAMED_LOSSES]) + rest, "abandonData")
+
+
 @handles(UpgradeStack)
 def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
     """Upgrade a stack to new compose files. As in Rancher, services that the new files lack are not removed."""
@@ -526,15 +551,17 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
     add_secrets(txn, stack, command.secrets)
     stack = _confirm_stack_if_serving(txn, stack)
+    losses = DataLosses(txn)
     for change in command.changes:
         row = changeable_service(txn, change.id)
         if row.stack_id != stack.id:
             raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{row.id}")
-        with prefix_refusals(row.name):
+        with losses.collecting(), prefix_refusals(row.name):
             if isinstance(change, UpgradeService):
                 _upgrade(txn, row, change)
             else:
                 update_service(txn, change)
+    losses.refuse()
     add_services(txn, stack, command.services, command.links, command.routes)
     if command.is_isolated is not None:
         stack = msgspec.structs.replace(stack, is_isolated=command.is_isolated)

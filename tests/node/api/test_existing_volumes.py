@@ -298,3 +298,13 @@ async def test_removals_of_the_move_label_in_one_command_are_bounded(count: int,
     await site.client.post(f"{PROJECT}/environments", {"name": "many", "dockerCompose": text, "startOnCreate": True})
     site, body = Site(state=after(site.replica.state)), {"dockerCompose": text.replace(label, "")}
     assert (await site.client.post(f"{PROJECT}/environments/1e2?action=upgrade", body)).body.get("code") == code
+
+
+@pytest.mark.parametrize("level", [4, 5])
+async def test_question_about_the_move_label_hides_no_other_loss(level: int) -> None:
+    site = Site(state=with_stack(grown(3, feature_level=level)))
+    text = "a: {image: a, volumes: ['cache:/v'], labels: [corral.move=always]}\nb: {image: a, volumes: ['orders:/v']}"
+    await site.client.post(f"{PROJECT}/environments", {"name": "two", "dockerCompose": text, "startOnCreate": True})
+    site, body = Site(state=after(site.replica.state)), {"dockerCompose": "a: {image: a}\nb: {image: a}"}
+    said = str((await site.client.post(f"{PROJECT}/environments/1e2?action=upgrade", body)).body)
+    assert ("cache" in said, "orders" in said) == (True, True)

@@ -378,8 +378,8 @@ def test_empty_folder_of_another_checkout_deletes_files_only_with_consent(compos
     lines(compose("up -d"))
     before = launch(served)
     Path("a/2019/photo").unlink()
-    refused = compose("up -d")
-    assert (bool(refused.code), "no files in ./a" in refused.err, launch(served)) == (True, True, before)
+    for refused in (compose("up -d"), compose("up -d --abandon-data")):
+        assert (bool(refused.code), "no files in ./a" in refused.err, launch(served)) == (True, True, before)
     lines(compose("up -d --yes"))
     assert launch(served) != before
     lines(compose("up -d"))

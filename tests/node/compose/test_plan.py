@@ -255,6 +255,22 @@ def test_files_that_take_data_away_from_a_service_are_refused_unless_a_person_ag
     assert (planned.abandons_data, planned.note) == (True, "its data in /home/ann/shop/pg is left behind")
 
 
+def test_refusal_names_all_that_its_confirmation_would_give_up() -> None:
+    text = "".join(f"{name}: {{image: a, volumes: ['/ann/{name}:/d']}}\n" for name in ("web", "db"))
+    with pytest.raises(PlanError) as refused:
+        plan(
+            text.replace("ann", "bob") + "cache: {image: a}",
+            running(text + "cache: {image: a, labels: [corral.move=always]}"),
+            UPGRADE,
+        )
+    assert all(each in refused.value.why for each in ("/ann/web", "/ann/db", "cache may lose"))
+
+
+def test_plan_names_the_data_of_each_service_that_loses_the_move_label() -> None:
+    stack = running("web: {image: a, volumes: ['/old:/d'], labels: [corral.move=always]}")
+    assert "may give up /old" in plan("web: {image: a}", stack, UPGRADE)[0].note
+
+
 def test_every_up_changes_how_traffic_is_routed_and_needs_no_upgrade_for_it() -> None:
     stack = RunningStack({"db": in_state(changed(read(SHOP).services["db"], has_vip=True), "active")})
     text = "db: {image: a, deploy: {endpoint_mode: dnsrr}}"

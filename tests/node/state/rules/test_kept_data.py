@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node import commands as c
-from node.model import Refused, Sidekick, State
+from node.model import Refused, Sidekick, StackFiles, State
 from node.state import apply
 from node.state.resources.volumes import MAX_REMEMBERED, trim_volumes
 from tests.fakes.states import done, launch, with_service
@@ -95,3 +95,14 @@ def test_service_is_not_replaced_by_one_that_writes_to_the_same_data(
     state = after(with_service(state, name="web2", scale=0, launch=launch(data_volumes=(mount,), labels=labels)))
     said = refusal(state, c.UpgradeToService(id=1, to_id=2, final_scale=1))
     assert said.startswith("web and web2 would both write to db: ") if is_refused else not said
+
+
+def test_refusal_names_the_data_of_all_services_that_one_confirmation_covers() -> None:
+    state = shop(scale=1, launch=launch(data_volumes=("uploads:/a",)))
+    state = after(with_service(state, "db", scale=1, launch=launch(data_volumes=("orders:/a",))))
+    changes = tuple(c.UpgradeService(id=each, launch=launch()) for each in (1, 2))
+    for command in (
+        c.UpgradeStack(id=1, files=StackFiles(), changes=changes),
+        c.DeployRelease(id=1, key="key", changes=changes),
+    ):
+        assert all(name in refusal(state, command) for name in ("uploads", "orders"))
