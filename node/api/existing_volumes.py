@@ -199,7 +199,7 @@ async def _find_homes(
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
     async for name in with_checkpoints(sorted(unconfirmed)):
         check_none_silent(_allowed(units[name], silent, {}), _title(name))
-        _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()))
+        _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
     # What only one host has comes first, since it can decide between the copies of the unit's other data.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
@@ -267,19 +267,23 @@ def _data_followed_by(service: Service) -> list[str]:
     return [name for each in launches for name in local_data(each)] if follows else []
 
 
-def _check_no_better_copy(name: str, unit: _Unit, candidates: Sequence[Host], copies: Sequence[_Copy]) -> None:
-    """Raise ApiError if a unit may start on one of the `candidates` without data that was created outside the cluster.
+def _check_no_better_copy(
+    name: str, unit: _Unit, candidates: Sequence[Host], copies: Sequence[_Copy], homes: Set[int]
+) -> None:
+    """Raise ApiError if a unit may start on one of the `candidates` without data that the cluster has not tracked.
 
+    Such data was created outside the cluster, or is on none of the hosts `homes`, as after `corral.move=always`.
     A unit that is pinned to a host, or has separate data on each, has made its choice.
     """
-    outside = [each.host for each in copies if not each.volume.is_own]
+    outside = [each.host for each in copies if not each.volume.is_own or each.host.id not in homes]
     others = [host for host in candidates if all(host is not each for each in outside)]
     has_chosen = any(pinned_host(each.labels) for each in unit.launches) or has_data_per_host(unit.launches, unit.path)
     if outside and others and not has_chosen:
         raise ApiError(
             "Conflict",
             f"{_title(name)} has data on {_names(outside)}, but the cluster would also use a copy on {_names(others)},"
-            f" which may be empty: see `node volume ls`, find out which one is current, and {_PIN}",
+            f" which may be empty or older: look at their files to find the current one, then remove the other with"
+            f" `node volume rm HOST:{name}`, or {_PIN}",
         )
 
 

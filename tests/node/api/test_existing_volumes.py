@@ -308,3 +308,18 @@ async def test_question_about_the_move_label_hides_no_other_loss(level: int) -> 
     site, body = Site(state=after(site.replica.state)), {"dockerCompose": "a: {image: a}\nb: {image: a}"}
     said = str((await site.client.post(f"{PROJECT}/environments/1e2?action=upgrade", body)).body)
     assert ("cache" in said, "orders" in said) == (True, True)
+
+
+async def test_recreated_service_does_not_return_to_a_copy_from_before_its_move_label() -> None:
+    def site_with(state: State, *holders: int) -> Site:
+        site = Site(state=state)
+        for number in holders:
+            site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", is_own=True)
+        return site
+
+    state = after(with_service(with_stack(grown(3)), scale=1, launch=having("db")))
+    moved = having("db", labels={"corral.move": "always"}, valid_host_ids=(2,))
+    state = after(state, c.UpgradeService(id=1, launch=moved, interval_ms=0), c.RemoveService(id=1))
+    assert "has data on h2, but" in str((await site_with(state, 1, 2).create()).body)
+    site = site_with(done(state, c.ForgetVolume(host_id=1, name="db")), 2)
+    assert ((await site.create()).status, site.placed_on()) == (201, [2])
