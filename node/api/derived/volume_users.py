@@ -14,6 +14,7 @@ from node.api.derived.index import Index
 from node.api.derived.rows import Volume
 from node.model import Container, LaunchConfig, Service
 from node.state.resources.volumes import local_volumes, sources_of
+from node.state.rules.disposable_providers import earlier_copies
 from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
@@ -51,8 +52,21 @@ def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated
     sent = {each.uuid for each in host.volume_moves}
     if any(volume.engine_name in hold.volumes for hold in host.holds if hold.owner not in sent):
         return "incomplete"
+    if (host.id, volume.name) in index.found(_unneeded_earlier_copies):
+        return "outdated"
     homes = index.found(homes_by_name).get((volume.environment_id, volume.engine_name or ""))
     return "outdated" if volume.engine_name in host.outdated_volumes or (homes and host.id not in homes) else None
+
+
+def _unneeded_earlier_copies(index: Index) -> Generator[None, None, set[tuple[int, str]]]:
+    """Return (host id, name) of the `earlier_copies` that no other service uses; removing one lets the level rise."""
+    found = set[tuple[int, str]]()
+    for service_id, host, name in earlier_copies(index.state):
+        users = index.found(users_by_name).get((host.environment_id, name), ())
+        if all(each.row is index.state.services[service_id] for each in users):
+            found.add((host.id, name))
+        yield
+    return found
 
 
 def homes_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], set[int]]]:

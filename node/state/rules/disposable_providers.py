@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from node.model import LaunchConfig, RefusedError, Service, Sidekick, State
+from node.model import Host, LaunchConfig, RefusedError, Service, Sidekick, State
 from node.state.launch_history import versions_of
 from node.state.resources.inherited_mounts import provider_names, unit_by_name
 from node.state.resources.neighbours import path_of
-from node.state.resources.volumes import MAX_NAME, MOVE_LABEL, may_lose_data
+from node.state.resources.volumes import MAX_NAME, MOVE_LABEL, local_data, may_lose_data
 
 VOLUMES_FROM_LABEL = "corral.volumes_from"
 """A container's label: with `disposable` it accepts providers that may lose their data, and keeps its own volumes."""
@@ -78,13 +78,15 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
     """Yield each service that keeps the cluster below feature level 5, with a description and advice.
 
     During an upgrade or a move, a disposable provider has two different copies of its volumes. A suspension would
-    record both as the service's data, and a later container could start on the outdated one.
+    record both as the service's data, and a later container could start on the outdated one. The same holds for
+    `earlier_copies`, of which only the user knows whether they are the real data.
     """
     affected = [each for each in state.services.values() if _awaits_level(state, each)]
     if not affected:
         return
     wanted = {row.id: row for row in state.containers.values() if row.desired != "removed"}
     moving = {row.service_id: row for row in wanted.values() if row.replaces in wanted}
+    earlier = {service_id: (host, name) for service_id, host, name in earlier_copies(state)}
     for service in affected:
         if service.upgrade is not None or service.id in moving:
             path, change = path_of(state, service.id), "upgrade" if service.upgrade else "move"
@@ -95,6 +97,33 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
                 new = moving[service.id].id
                 advice = f"wait, or activate its old host and remove the new container: `node container rm 1i{new}`"
             yield service, what, advice
+        elif service.id in earlier:
+            host, name = earlier[service.id]
+            yield (
+                service,
+                f"the features of this release wait for {path_of(state, service.id)}, which has left an earlier copy of"
+                f" {name} on {host.name}",
+                f"to keep the copy in use, save what you need of that one and run `node volume rm {host.name}:{name}`;"
+                f" to return to it, remove the label {MOVE_LABEL}=always and deploy with --abandon-data",
+            )
+
+
+def earlier_copies(state: State) -> Iterator[tuple[int, Host, str]]:
+    """Yield (service id, host, volume or folder) for each recorded copy that a provider without consent has left.
+
+    These are from before its label, on hosts where the service no longer runs. Yields nothing from feature level 5.
+    """
+    affected = (each for each in state.services.values() if _awaits_level(state, each))
+    providers = {each.id: suspended_providers(unit_by_name(each.launch, each.sidekicks)).values() for each in affected}
+    records = {(name, owner) for owner, launches in providers.items() for each in launches for name in local_data(each)}
+    if not records:
+        return
+    in_use = {(row.service_id, row.host_id) for row in state.containers.values() if row.desired != "removed"}
+    running = {service_id for service_id, _ in in_use}
+    for host in (each for each in state.hosts.values() if each.removed is None):
+        for name, service_id in sorted(records.intersection(host.volumes)):
+            if service_id in running and (service_id, host.id) not in in_use:
+                yield service_id, host, name
 
 
 def why_level_waits(state: State) -> str | None:

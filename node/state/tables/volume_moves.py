@@ -16,7 +16,6 @@ from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVo
 from node.model import Container, Done, Hold, Host, RefusedError, Service, VolumeMove, VolumeTask
 from node.state.handlers import handles
 from node.state.jobs import without_host
-from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.migration_groups import (
     MigrationGroup,
     after_move,
@@ -26,7 +25,6 @@ from node.state.resources.migration_groups import (
     replaced_units,
 )
 from node.state.resources.volume_claims import check_unclaimed
-from node.state.resources.volumes import local_data, without_volumes
 from node.state.rules.disposable_providers import suspended_providers, with_suspended_labels
 from node.state.rules.single_writer import with_slot_of
 from node.state.tables.hosts import host_by_node, live_host
@@ -203,21 +201,7 @@ def suspend_move_labels(txn: Txn, command: SuspendMoveLabels) -> Done:
         txn.put(row)
     if len(rows) < SUSPENSION_BATCH:
         txn.put(with_suspended_labels(service))
-        _forget_earlier_homes(txn, service)
     return Done("service", service.id)
-
-
-def _forget_earlier_homes(txn: Txn, service: Service) -> None:
-    """Forget the copies that providers have left on other hosts before they got their label; these stay on disk.
-
-    Otherwise a later container could return to an outdated copy. Of anonymous volumes, the latest wins anyway.
-    """
-    providers = suspended_providers(unit_by_name(service.launch, service.sidekicks))
-    records = {(name, service.id) for launch in providers.values() for name in local_data(launch)}
-    homes = {row.host_id for row in txn.allocations.by_service.get(service.id, {}).values() if row.desired != "removed"}
-    for host in list(txn.table(Host).values()) if homes else ():
-        if host.id not in homes and (outdated := records.intersection(host.volumes)):
-            txn.put(without_volumes(host, [name for name, _ in outdated]))
 
 
 def _suspended_containers(txn: Txn, service: Service) -> Iterator[Container]:

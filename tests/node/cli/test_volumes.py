@@ -3,13 +3,17 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from node.ports import EngineVolume
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
+from node.state.rules.disposable_providers import why_level_waits
 from tests.fakes.sealed import give_key
+from tests.fakes.states import with_service, with_stack
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.plan.leader.placement.test_volume_homes import written
+from tests.node.plan.leader.placement.test_volume_homes import after, written
+from tests.node.state.rules.test_disposable_providers import WRITER, provider
 
 
 @pytest.fixture
@@ -148,3 +152,18 @@ def test_move_waits_for_a_backup_of_its_volumes(db: Typed, served: Served) -> No
     assert db("volume", "moves", "--json").json == []
     assert db("volume", "cancel", "1vt1").code == 0
     assert "waits for its turn" in db("volume", "move", "data", "h2", "--yes", "--wait-timeout", "1").err
+
+
+@pytest.mark.parametrize("name", ["data", "/srv/data"])
+def test_earlier_copy_that_holds_back_the_level_is_removed_only_by_name(
+    typed: Typed, served: Served, name: str
+) -> None:
+    writer, mounts = replace(WRITER, valid_host_ids=(2,)), (f"{name}:/data",)
+    state = with_stack(replace(served.replica.state, feature_level=4))
+    state = after(with_service(state, launch=writer, sidekicks=provider("always", mounts), scale=1))
+    served.replica.restore(replace(state, hosts={**state.hosts, 1: replace(state.hosts[1], volumes=((name, 1),))}))
+    served.engine.named_volumes["data"] = EngineVolume("data", name == "data", 2048)
+    assert typed("volume", "prune", "--yes", "--json").json == []
+    assert f"node volume rm h1:{name}" in str(why_level_waits(served.replica.state))
+    assert typed("volume", "rm", f"h1:{name}", "--yes").code == 0
+    assert why_level_waits(served.replica.state) is None

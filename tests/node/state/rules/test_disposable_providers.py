@@ -101,10 +101,16 @@ def test_container_does_not_return_to_a_copy_from_before_the_label(mounts: tuple
         c.FinishUpgrade(id=1),
         c.DrainHost(id=first),
         c.SetHostState(id=first, state="active"),
-        RAISE,
     ):
         state = settled(done(state, command))
-    before = write(state)
+    for name in (each.partition(":")[0] for each in mounts):
+        assert not plan_feature_level(state, UPGRADED)
+        assert f"node volume rm h{first}:{name}" in explain_needed_level(state, UPGRADED, 5)
+        back = done(state, c.UpgradeService(id=1, launch=WRITER, sidekicks=provider(None, mounts)))
+        back = settled(done(settled(back), c.FinishUpgrade(id=1)))
+        assert ({row.host_id for row in live(back)}, plan_feature_level(back, UPGRADED)) == ({first}, (RAISE,))
+        state = done(state, c.ForgetVolume(host_id=first, name=name))
+    before = write(settled(done(state, *plan_feature_level(state, UPGRADED))))
     state = done(before, c.SetContainerDesired(id=live(before)[0].id, desired="removed", why=""))
     after = settled(carried_out(state, at=NOW))
     old, new = ([(row.host_id, row.anonymous_volumes) for row in live(each)] for each in (before, after))

@@ -368,5 +368,4 @@ def notices_of_suspended_labels(state: State) -> Iterator[Problem | None]:
             yield notice(service, what, "upgrade all hosts and run `node upgrade --finish`, which suspends that label")
         elif explanation := explain_suspension(name, service.launch, service.sidekicks):
             what, advice = explanation
-            advice += "; `node volume ls` shows any earlier copies on other hosts as outdated"
             yield notice(service, f"{what}; its containers wait for their hosts, and upgrades are refused", advice)
