@@ -282,8 +282,8 @@ def _check_no_better_copy(
         raise ApiError(
             "Conflict",
             f"{_title(name)} has data on {_names(outside)}, but the cluster would also use a copy on {_names(others)},"
-            f" which may be empty or older: look at their files to find the current one, then remove the other with"
-            f" `node volume rm HOST:{name}`, or {_PIN}",
+            f" which may be empty or older: compare their files, since even a copy listed as outdated may be the"
+            f" current one; then remove the other with `node volume rm HOST:{name}`, or {_PIN}",
         )
 
 

@@ -61,9 +61,9 @@ def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated
 def _unneeded_earlier_copies(index: Index) -> Generator[None, None, set[tuple[int, str]]]:
     """Return (host id, name) of the `earlier_copies` that no other service uses; removing one lets the level rise."""
     found = set[tuple[int, str]]()
-    for service_id, host, name in earlier_copies(index.state):
+    for service, host, name, is_replaced in earlier_copies(index.state):
         users = index.found(users_by_name).get((host.environment_id, name), ())
-        if all(each.row is index.state.services[service_id] for each in users):
+        if is_replaced and all(each.row is service or each.is_for_rollback for each in users):
             found.add((host.id, name))
         yield
     return found

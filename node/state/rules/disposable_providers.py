@@ -6,7 +6,9 @@ changes the label's value to `suspended`, which has no effect, so all rules for 
 deployed again: if its volumes hold code, they would hide the new image's, so the user must say which it is.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -86,7 +88,7 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
         return
     wanted = {row.id: row for row in state.containers.values() if row.desired != "removed"}
     moving = {row.service_id: row for row in wanted.values() if row.replaces in wanted}
-    earlier = {service_id: (host, name) for service_id, host, name in earlier_copies(state)}
+    earlier = {each.service.id: each for each in earlier_copies(state)}
     for service in affected:
         if service.upgrade is not None or service.id in moving:
             path, change = path_of(state, service.id), "upgrade" if service.upgrade else "move"
@@ -98,32 +100,50 @@ def level_blockers(state: State) -> Iterator[tuple[Service, str, str]]:
                 advice = f"wait, or activate its old host and remove the new container: `node container rm 1i{new}`"
             yield service, what, advice
         elif service.id in earlier:
-            host, name = earlier[service.id]
-            yield (
-                service,
-                f"the features of this release wait for {path_of(state, service.id)}, which has left an earlier copy of"
-                f" {name} on {host.name}",
-                f"to keep the copy in use, save what you need of that one and run `node volume rm {host.name}:{name}`;"
-                f" to return to it, remove the label {MOVE_LABEL}=always and deploy with --abandon-data",
-            )
+            yield service, *_explain_earlier_copy(state, earlier[service.id])
 
 
-def earlier_copies(state: State) -> Iterator[tuple[int, Host, str]]:
-    """Yield (service id, host, volume or folder) for each recorded copy that a provider without consent has left.
+class EarlierCopy(NamedTuple):
+    """A recorded volume or folder of a provider without consent, on a host where its service does not run."""
 
-    These are from before its label, on hosts where the service no longer runs. Yields nothing from feature level 5.
-    """
-    affected = (each for each in state.services.values() if _awaits_level(state, each))
-    providers = {each.id: suspended_providers(unit_by_name(each.launch, each.sidekicks)).values() for each in affected}
-    records = {(name, owner) for owner, launches in providers.items() for each in launches for name in local_data(each)}
-    if not records:
+    service: Service
+    host: Host
+    name: str
+    is_replaced: bool
+    """Whether a provider has started on another host; otherwise this may be the only copy."""
+
+
+def earlier_copies(state: State) -> Iterator[EarlierCopy]:
+    """Yield the copies that would attract a provider once its label is suspended; none from feature level 5."""
+    users = defaultdict[tuple[int, str], list[tuple[Service, str]]](list)
+    for service in (each for each in state.services.values() if _awaits_level(state, each)):
+        for provider, launch in suspended_providers(unit_by_name(service.launch, service.sidekicks)).items():
+            for name in local_data(launch):
+                users[service.environment_id, name].append((service, provider))
+    if not users:
         return
-    in_use = {(row.service_id, row.host_id) for row in state.containers.values() if row.desired != "removed"}
-    running = {service_id for service_id, _ in in_use}
+    started = defaultdict[tuple[int | None, str], set[int | None]](set)
+    for row in (each for each in state.containers.values() if each.desired != "removed" and each.seen.starts):
+        started[row.service_id, row.sidekick].add(row.host_id)
     for host in (each for each in state.hosts.values() if each.removed is None):
-        for name, service_id in sorted(records.intersection(host.volumes)):
-            if service_id in running and (service_id, host.id) not in in_use:
-                yield service_id, host, name
+        for name, _ in host.volumes:
+            for service, provider in users.get((host.environment_id, name), ()):
+                if host.id not in (in_use := started[service.id, provider]):
+                    yield EarlierCopy(service, host, name, is_replaced=bool(in_use))
+
+
+def _explain_earlier_copy(state: State, copy: EarlierCopy) -> tuple[str, str]:
+    what = (
+        f"the features of this release wait for {path_of(state, copy.service.id)}, which does not use the copy of"
+        f" {copy.name} on {copy.host.name}, although that may be its original data"
+    )
+    keep = "start it on the host with its current data"
+    if copy.is_replaced:
+        keep = f"if no service needs that copy, run `node volume rm {copy.host.name}:{copy.name}`"
+    return what, (
+        f"{keep}; to return to that copy, deploy without {MOVE_LABEL}=always and with --abandon-data; if the volumes"
+        f" hold no data, give the containers with `volumes_from` the label {VOLUMES_FROM_LABEL}=disposable"
+    )
 
 
 def why_level_waits(state: State) -> str | None:

@@ -118,6 +118,17 @@ def test_container_does_not_return_to_a_copy_from_before_the_label(mounts: tuple
     assert new[0][0] != first
 
 
+@pytest.mark.parametrize("owner", [0, 1, 99])
+@pytest.mark.parametrize("scale", [0, 1])
+def test_level_waits_for_any_unused_copy_but_never_advises_deleting_the_only_one(owner: int, scale: int) -> None:
+    state = older_service(scale)
+    state = replace(state, hosts={**state.hosts, 3: replace(state.hosts[3], volumes=(("data", owner),))})
+    assert not plan_feature_level(state, UPGRADED)
+    assert ("volume rm" in explain_needed_level(state, UPGRADED, 5)) == bool(scale)
+    consented = settled(done(state, c.UpgradeService(id=1, launch=CONSENTING)))
+    assert plan_feature_level(settled(done(consented, c.FinishUpgrade(id=1))), UPGRADED) == (RAISE,)
+
+
 def test_level_does_not_wait_for_other_services() -> None:
     state = settled(with_service(older_service(), "other"))
     state = done(state, c.UpgradeService(id=2, launch=launch(command=("new",))))
