@@ -5,11 +5,12 @@ each image name to the exact image that it is pinned to. A version keeps its num
 the service returns to it. Values of environment variables are stored here just as in the service itself.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from node.model import ImageBuild, LaunchConfig, LaunchVersion, Service, Sidekick
+from node.state.units import launches_of
 
 MAX_VERSIONS = 10
 MAX_BYTES = 32 * 1024
@@ -82,6 +83,14 @@ def _present(row: Service, until: int | None = None) -> LaunchVersion:
 def versions_of(row: Service) -> tuple[LaunchVersion, ...]:
     """Return the service's current version and all versions in its history, sorted by number."""
     return tuple(sorted((*row.launch_history, _present(row)), key=lambda each: each.number))
+
+
+def earlier_launches(row: Service) -> Iterator[LaunchConfig]:
+    """Yield the launch configs that a rollback of the service can restore, including those of its sidekicks."""
+    for each in row.launch_history:
+        yield from launches_of(each.launch, each.sidekicks)
+    if row.upgrade is not None:
+        yield from launches_of(row.upgrade.previous, row.upgrade.previous_sidekicks)
 
 
 def version_numbered(row: Service, number: int) -> LaunchVersion | None:

@@ -35,7 +35,7 @@ from node.api.derived.rows import (
     volumes_of_host,
     volumes_on,
 )
-from node.api.derived.volume_users import VolumeUser, copy_status, homes_by_name, users_by_name, users_of
+from node.api.derived.volume_users import VolumeUser, copy_status, prepare_users, users_of
 from node.capabilities.volumes.plan.backups import last_backups
 from node.commands import ForgetVolume
 from node.http.server.errors import ApiError
@@ -63,8 +63,7 @@ def _last_backups(index: Index) -> Generator[None, None, dict[tuple[int, str | N
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
     """Compute a host's volumes and their users, with pauses, and cache them in `index`."""
     yield from index.precompute(volumes_on, host_id)
-    yield from index.precompute(users_by_name)
-    yield from index.precompute(homes_by_name)
+    yield from prepare_users(index)
     yield from index.precompute(_last_backups)
 
 
@@ -74,8 +73,7 @@ def _own(call: Call) -> VolumeLister:
 
 def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None]:
     """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
-    yield from call.index.precompute(users_by_name)
-    yield from call.index.precompute(homes_by_name)
+    yield from prepare_users(call.index)
     yield from call.index.precompute(_last_backups)
     yield from (
         all_volumes(call.index, _own(call)) if host_id is None else volumes_of_host(call.index, host_id, _own(call))

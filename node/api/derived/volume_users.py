@@ -12,7 +12,8 @@ import msgspec
 
 from node.api.derived.index import Index
 from node.api.derived.rows import Volume
-from node.model import Container, LaunchConfig, Service
+from node.model import Container, Service
+from node.state.launch_history import earlier_launches
 from node.state.resources.volumes import local_volumes, sources_of
 from node.state.rules.disposable_providers import earlier_copies
 from node.state.units import launches_of
@@ -27,6 +28,13 @@ class VolumeUser(msgspec.Struct, frozen=True, gc=False):
     row: Container | Service
     is_for_rollback: bool = False
     """Whether only earlier versions of the service use the volume."""
+
+
+def prepare_users(index: Index) -> Iterator[None]:
+    """Compute what `users_of` and `copy_status` need, with pauses, and cache it in `index`."""
+    yield from index.precompute(users_by_name)
+    yield from index.precompute(homes_by_name)
+    yield from index.precompute(_unneeded_earlier_copies)
 
 
 def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
@@ -59,11 +67,11 @@ def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated
 
 
 def _unneeded_earlier_copies(index: Index) -> Generator[None, None, set[tuple[int, str]]]:
-    """Return (host id, name) of the `earlier_copies` that no other service uses; removing one lets the level rise."""
+    """Return (host id, name) of the `earlier_copies` that no other service needs; removing one lets the level rise."""
     found = set[tuple[int, str]]()
     for service, host, name, is_replaced in earlier_copies(index.state):
         users = index.found(users_by_name).get((host.environment_id, name), ())
-        if is_replaced and all(each.row is service or each.is_for_rollback for each in users):
+        if is_replaced and all(each.row is service for each in users):
             found.add((host.id, name))
         yield
     return found
@@ -106,10 +114,5 @@ def _named_by(row: Container | Service) -> dict[str, bool]:
     """Map each volume source of a row to whether only its earlier versions use it."""
     if isinstance(row, Container):
         return dict.fromkeys(sources_of(row.launch), False)
-    earlier: list[LaunchConfig] = [
-        one for each in row.launch_history for one in launches_of(each.launch, each.sidekicks)
-    ]
-    if row.upgrade is not None:
-        earlier += launches_of(row.upgrade.previous, row.upgrade.previous_sidekicks)
     present = {name: False for each in launches_of(row.launch, row.sidekicks) for name in sources_of(each)}
-    return {name: True for each in earlier for name in sources_of(each)} | present
+    return {name: True for each in earlier_launches(row) for name in sources_of(each)} | present

@@ -139,7 +139,7 @@ def _explain_earlier_copy(state: State, copy: EarlierCopy) -> tuple[str, str]:
     )
     keep = "start it on the host with its current data"
     if copy.is_replaced:
-        keep = f"if no service needs that copy, run `node volume rm {copy.host.name}:{copy.name}`"
+        keep = f"if `node volume ls` shows no user of that copy, run `node volume rm {copy.host.name}:{copy.name}`"
     return what, (
         f"{keep}; to return to that copy, deploy without {MOVE_LABEL}=always and with --abandon-data; if the volumes"
         f" hold no data, give the containers with `volumes_from` the label {VOLUMES_FROM_LABEL}=disposable"

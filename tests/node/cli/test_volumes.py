@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from node import commands as c
 from node.ports import EngineVolume
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
 from node.state.rules.disposable_providers import why_level_waits
@@ -12,7 +13,7 @@ from tests.fakes.sealed import give_key
 from tests.fakes.states import with_service, with_stack
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.plan.leader.placement.test_volume_homes import after, written
+from tests.node.plan.leader.placement.test_volume_homes import after, having, written
 from tests.node.state.rules.test_disposable_providers import WRITER, provider
 
 
@@ -167,3 +168,15 @@ def test_earlier_copy_that_holds_back_the_level_is_removed_only_by_name(
     assert f"node volume rm h1:{name}" in str(why_level_waits(served.replica.state))
     assert typed("volume", "rm", f"h1:{name}", "--yes").code == 0
     assert why_level_waits(served.replica.state) is None
+
+
+def test_earlier_copy_stays_while_another_service_needs_it_for_a_rollback(typed: Typed, served: Served) -> None:
+    state = with_stack(replace(served.replica.state, feature_level=4))
+    state = after(with_service(state, "other", launch=having("data"), scale=1))
+    state = after(state, c.UpgradeService(id=1, launch=having(), abandon_data=True), c.FinishUpgrade(id=1))
+    writer = replace(WRITER, valid_host_ids=(2,))
+    served.replica.restore(after(with_service(state, launch=writer, sidekicks=provider("always"), scale=1)))
+    served.engine.named_volumes["data"] = EngineVolume("data", True, 2048)
+    assert "node volume rm h1:data" in str(why_level_waits(served.replica.state))
+    refused = typed("volume", "rm", "h1:data", "--yes")
+    assert (refused.code, "/other" in refused.err, "data" in served.engine.named_volumes) == (1, True, True)
