@@ -171,6 +171,12 @@ def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
     return ((name, writes) for name, _, writes in mounts_with_targets(mounts))
 
 
+def mount_sources(mounts: Iterable[str]) -> Iterator[str]:
+    """Yield the source of each mount, including system paths. This is several times faster than `read_mounts`."""
+    sources = (each.partition(":")[0] for each in mounts if ":" in each)
+    return (_normal(each) if is_folder(each) else each for each in sources)
+
+
 def mounts_with_targets(mounts: Iterable[str], *, with_system: bool = False) -> Iterator[tuple[str, str, bool]]:
     """Yield (source, path in the container, is writable) for each mount; system paths only if `with_system`."""
     for source, target, *options in (each.split(":") for each in mounts if ":" in each):

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node.lists import abbreviate
 from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, State
+from node.state.launch_history import earlier_launches
 from node.state.resources.allocations import Allocations
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.neighbours import path_of
@@ -19,14 +20,16 @@ from node.state.resources.volume_claims import restore_targets
 from node.state.resources.volumes import (
     MAX_NAME,
     MOVE_LABEL,
-    folder_keys,
+    is_folder,
     is_on_network,
+    is_system_path,
     is_within,
     local_data,
     local_folders,
     may_lose_data,
+    mount_sources,
     mounts_with_targets,
-    overlapping_keys,
+    parent_folders,
     shared_folders,
     with_volumes_of,
     without_volumes,
@@ -114,7 +117,7 @@ def plan_label_removal(
         return [], losses
     _check_no_earlier_run(allocations, new, data)
     hosts = [row for _, row in sorted(state.hosts.items()) if row.environment_id == new.environment_id]
-    records = {host.id: {name for name, _ in host.volumes} for host in hosts if host.removed is None}
+    records = {host.id: dict(host.volumes) for host in hosts if host.removed is None}
     warning, in_use = f"{new.name} {_describe_loss(data.trackable)}", data.host_ids
     if not in_use or not in_use <= records.keys():
         why = "only started containers show which copy is current: start it with the label and let any move end"
@@ -157,16 +160,20 @@ def _without_earlier_copies(hosts: Iterable[Host], data: DataInUse) -> Iterator[
 
 
 def _obstacles(
-    state: State, allocations: Allocations, new: Service, data: DataInUse, records: Mapping[int, Set[str]]
+    state: State, allocations: Allocations, new: Service, data: DataInUse, records: Mapping[int, Mapping[str, int]]
 ) -> Iterator[str]:
-    """Yield each reason why the copies in use cannot become the homes, with advice. `records` is by host id."""
+    """Yield each reason why the copies in use cannot become the homes, with advice.
+
+    `records` maps host id → volume or folder → id of the service that has left it there. A service may give up only
+    the copies that it has left itself, and that no other service needs.
+    """
     in_use, shared = data.host_ids, shared_folders(state.settings)
     if not all(_allows(new, state.hosts[each]) for each in in_use):
         yield "its new host rules exclude that: change them"
     if len(in_use) > 1 and not has_data_per_host(launches_of(new.launch, new.sidekicks), path_of(state, new.id)):
         yield "only one copy can be kept: copy what you need"
     restores = list(restore_targets(state.volume_tasks.values(), new.environment_id))
-    earlier = set[str]()
+    earlier = list[tuple[str, int]]()
     for name in sorted(each for each in _data_of(new) if not is_within(each, shared)):
         held = {*allocations.volumes.get((new.environment_id, name), ()), *(at for one, at in restores if one == name)}
         homes = held | {host_id for host_id, names in records.items() if name in names}
@@ -175,12 +182,25 @@ def _obstacles(
         elif name in data.trackable and held - in_use:
             advice = "finish any open upgrade first, see `node volume ls` for other users"
             yield f"a container or restore on {state.hosts[min(held - in_use)].name} has another copy: {advice}"
-        elif name in data.trackable and homes - in_use:
-            earlier.update(overlapping_keys(name, writes=True))
-    for _, other in sorted(state.services.items()) if earlier else ():
-        is_neighbour = other.id != new.id and other.environment_id == new.environment_id and other.removed is None
-        if is_neighbour and any(key in earlier for name in _data_of(other) for key in folder_keys(name, writes=True)):
-            yield f"the service {other.name} needs another host's copy: copy what you need"
+        elif name in data.trackable:
+            earlier += ((name, host_id) for host_id in sorted(homes - in_use))
+    for other in _other_users(state, new, {name for name, _ in earlier}):
+        yield f"the service {other.name} needs another host's copy: copy what you need"
+    for name, host in ((name, state.hosts[at].name) for name, at in earlier if records[at][name] != new.id):
+        advice = f"if nobody needs that, remove {new.name}, run `node volume rm {host}:{name}` and deploy again"
+        yield f"{host} has a copy that this service did not leave: {advice}"
+
+
+def _other_users(state: State, service: Service, names: Set[str]) -> Iterator[Service]:
+    """Yield the other services that mount any of the volumes or folders `names`, now or after a rollback."""
+    around = {*names, *(each for name in names for each in parent_folders(name) if not is_system_path(each))}
+    inside = tuple(f"{name}/" for name in names if is_folder(name))
+    for _, other in sorted(state.services.items()) if names else ():
+        if other.id != service.id and other.environment_id == service.environment_id and other.removed is None:
+            launches = (*launches_of(other.launch, other.sidekicks), *earlier_launches(other))
+            mounts = set[str]().union(*(each.data_volumes for each in launches if not may_lose_data(each)))
+            if any(each in around or each.startswith(inside) for each in mount_sources(mounts)):
+                yield other
 
 
 def _data_of(service: Service) -> set[str]:

@@ -94,6 +94,22 @@ def test_earlier_copy_stays_the_home_of_a_service_that_shared_it() -> None:
     assert done(state, upgrade(PLAIN, confirmed=True)).hosts == state.hosts
 
 
+def test_earlier_copy_stays_for_the_rollback_of_another_service() -> None:
+    state = settled(with_service(running(PLAIN), "other", launch=PLAIN, scale=1))
+    state = after(state, replace(upgrade(launch(), confirmed=True), id=2), c.FinishUpgrade(id=2))
+    state = moved(after(state, upgrade(labelled(PLAIN)), FINISH))
+    assert "the service other needs" in question(state, PLAIN)
+    assert done(state, upgrade(PLAIN, confirmed=True)).hosts == state.hosts
+
+
+@pytest.mark.parametrize("owner", [0, 99], ids=["no service", "a removed service"])
+def test_service_gives_up_only_the_copies_that_it_has_left_itself(owner: int) -> None:
+    state = running(labelled(PLAIN))
+    state = replace(state, hosts={**state.hosts, 3: replace(state.hosts[3], volumes=(("data", owner),))})
+    assert "node volume rm h3:data" in question(state, PLAIN)
+    assert done(state, upgrade(PLAIN, confirmed=True)).hosts == state.hosts
+
+
 def test_upgrade_asks_while_no_container_shows_which_copy_is_current() -> None:
     state = running(labelled(PLAIN))
     for unsettled in (after(state, RECREATE[0]), planned(done(state, c.DrainHost(id=host_of(state))), Random(9))):
