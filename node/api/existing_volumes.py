@@ -5,20 +5,22 @@ where Docker would create an empty volume or folder of the same name. Only data 
 never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
 """
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Generator, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from node import commands as c
 from node.api.calls.call import Call
+from node.api.derived.index import Index
 from node.http.server.errors import ApiError
 from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
-from node.runtime.checkpoints import with_checkpoints
+from node.runtime.checkpoints import finish, with_checkpoints
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volume_claims import blocking_claim
+from node.state.resources.volume_copies import GLOBAL_SLOT, Copies, find_copies, follows_data, requested_host
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -38,7 +40,8 @@ from node.state.rules.databases import untracked_data_directory
 from node.state.rules.kept_data import unmounted_data
 from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.rules.single_writer import has_data_per_host
+from node.state.rules.requested_hosts import MOVE_ADVICE
+from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
@@ -57,8 +60,18 @@ class _Unit(NamedTuple):
     launches: Sequence[LaunchConfig]
 
     @property
+    def is_service(self) -> bool:
+        return self.path != "/"
+
+    @property
+    def sole_host(self) -> int | None:
+        """The id of the host that the unit requests, unless it also asks for separate data on each host."""
+        is_per_host = any(each.labels.get(VOLUMES_LABEL) == "per-host" for each in self.launches)
+        return None if is_per_host else requested_host(self.launches)
+
+    @property
     def follows_data(self) -> bool:
-        return _follows_data(self.launches)
+        return follows_data(self.launches)
 
 
 class _Copy(NamedTuple):
@@ -75,7 +88,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     the outcome tells which paths a host has.
 
     Raises ApiError if a host that could have the data is down or does not answer, if the data's home is
-    ambiguous, if a volume exists only in another spelling, or if a database's folder could not be tracked.
+    ambiguous or not the requested host, if a volume exists only in another spelling, or if a database's folder could
+    not be tracked.
     """
     await _check_label_removals(call, command)
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
@@ -84,12 +98,13 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     wanted: dict[int, dict[str, _Unit]] = {}
     async for unit in with_checkpoints(unit for each in _commands_in(command) for unit in _units_in(call.state, each)):
         _check_data_is_tracked(unit)
-        for name in (name for each in unit.launches for name in local_data(each)):
-            is_exempt_folder = is_folder(name) and (not is_privileged or is_within(name, shared))
-            if not (is_exempt_folder or ANONYMOUS_VOLUME.match(name)):
-                units = wanted.setdefault(unit.environment_id, {})
-                if name not in units or not units[name].follows_data:
-                    units[name] = unit
+        names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
+        names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
+        await _check_requested_host(call, unit, names)
+        for name in names:
+            units = wanted.setdefault(unit.environment_id, {})
+            if name not in units or not units[name].follows_data:
+                units[name] = unit
     for environment_id, units in wanted.items():
         for name, host_ids in (await _find_homes(call, environment_id, units, is_privileged=is_privileged)).items():
             await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(host_ids))))
@@ -135,9 +150,40 @@ def _check_data_is_tracked(unit: _Unit) -> None:
         )
 
 
-def _follows_data(launches: Sequence[LaunchConfig]) -> bool:
-    """Whether a unit's data decides its host. A global service, or a unit that requests a host, has no choice."""
-    return not is_global(launches[0].labels) and all(each.requested_host_id is None for each in launches)
+async def _check_requested_host(call: Call, unit: _Unit, names: Sequence[str]) -> None:
+    """Raise ApiError if a unit requests a host on which it would get an empty copy of any of its data `names`.
+
+    Units that all request their hosts may have the same name on each, as is usual with Rancher's clients.
+    """
+    host = call.state.hosts.get(unit.sole_host or 0)
+    if not names or host is None or host.environment_id != unit.environment_id:
+        return
+    await finish(call.index.precompute(_copies, unit.environment_id))
+    known = call.index.found(_copies, unit.environment_id)
+    async for name in with_checkpoints(names):
+        copies = next(filter(None, map(known.get, (name, *reversed(parent_folders(name))))), dict[int, set[int]]())
+        if not copies.get(host.id) and any(_is_meant(call.state, unit, users) for users in copies.values()):
+            raise _data_is_elsewhere(name, [call.state.hosts[at] for at, users in sorted(copies.items()) if users])
+
+
+def _is_meant(state: State, unit: _Unit, users: Set[int]) -> bool:
+    """Whether a unit that requests another host may expect the data of the copy with these `users` (see `Copies`)."""
+    services = [row for each in users if (row := state.services.get(each)) and row.removed is None]
+    if services:
+        return any(follows_data(launches_of(each.launch, each.sidekicks)) for each in services)
+    return bool(users) if unit.is_service else any(users)
+
+
+def _copies(index: Index, environment_id: int) -> Generator[None, None, Copies]:
+    return (yield from find_copies(index.state, environment_id))
+
+
+def _data_is_elsewhere(name: str, homes: Sequence[Host]) -> ApiError:
+    return ApiError(
+        "Conflict",
+        f"{_title(name)} is on {_names(homes)}, not on the requested host: request the host with its data, or none;"
+        f" for a separate, empty copy, add the label {VOLUMES_LABEL}=per-host; {MOVE_ADVICE}",
+    )
 
 
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
@@ -197,6 +243,7 @@ async def _find_homes(
             if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
+    _check_found_on_requested_hosts({name: units[name] for name in sorted(names)}, copies)
     async for name in with_checkpoints(sorted(unconfirmed)):
         check_none_silent(_allowed(units[name], silent, {}), _title(name))
         _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
@@ -208,6 +255,14 @@ async def _find_homes(
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
     return {name: homes[name] for name in ordered if name in homes}
+
+
+def _check_found_on_requested_hosts(units: Mapping[str, _Unit], copies: Mapping[str, Sequence[_Copy]]) -> None:
+    """Raise ApiError if only other hosts than the one that a service requests have its data; both maps are by name."""
+    for name, unit in units.items():
+        found = [each.host for each in copies.get(name, ())]
+        if found and unit.is_service and unit.sole_host not in (None, *(host.id for host in found)):
+            raise _data_is_elsewhere(name, found)
 
 
 def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
@@ -243,12 +298,13 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
         homes.setdefault(name, set()).add(host_id)
         if owner is not None and is_global(owner.launch.labels):
             everywhere.add(name)
-        elif owner is not None and owner.removed is None and _follows_data([owner.launch]):
+        elif owner is not None and owner.removed is None and follows_data([owner.launch]):
             confirmed.add(name)
 
     async for host in with_checkpoints(hosts):
         for name, service_id in host.volumes:
             note(name, host.id, call.state.services.get(service_id))
+        everywhere.update(name for name, slot in host.volume_slots.items() if slot == GLOBAL_SLOT and is_folder(name))
     async for row in with_checkpoints(call.index.owned("containers", environment_id)):
         if row.removed is None and row.host_id is not None:
             for name in local_data(row.launch):
@@ -263,7 +319,7 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
 def _data_followed_by(service: Service) -> list[str]:
     """Return the volumes and folders that decide the host of a service, whether or not it has used them yet."""
     launches = launches_of(service.launch, service.sidekicks)
-    follows = service.removed is None and _follows_data(launches)
+    follows = service.removed is None and follows_data(launches)
     return [name for each in launches for name in local_data(each)] if follows else []
 
 

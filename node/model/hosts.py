@@ -156,7 +156,12 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     Each entry is a volume name or folder path, with the id of the service that last used it (0 for none).
     """
     volume_slots: Annotated[dict[str, int], Since(5)] = {}
-    """A name in `volumes` → the number of the replica that owns the data, if its service has data per host."""
+    """A name in `volumes` → the number of the replica that owns the data, if its service has data per host.
+
+    It is 0 if only a global service has left the data.
+    """
+    volume_sharers: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
+    """A name in `volumes` → the ids of other services that have left the same copy, except global ones."""
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()

@@ -422,7 +422,11 @@ def is_harmless(old: Any, new: Any) -> bool:
     """Return whether the change of a row from `old` to `new` is bookkeeping, which any requester may cause."""
     if isinstance(old, m.Host) and new is not None:  # It remembers the volumes of removed containers.
         rest = msgspec.structs.replace(
-            new, volumes=old.volumes, volume_slots=old.volume_slots, anonymous_volumes=old.anonymous_volumes
+            new,
+            volumes=old.volumes,
+            volume_slots=old.volume_slots,
+            volume_sharers=old.volume_sharers,
+            anonymous_volumes=old.anonymous_volumes,
         )
         return bool(old == rest)
     return isinstance(old or new, _HARMLESS)

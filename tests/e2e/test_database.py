@@ -302,6 +302,43 @@ def test_unlabelled_server_gets_the_copy_that_the_user_chooses(cluster: Cluster,
     cluster.node("h1", "stack", "rm", stack, "--yes")
 
 
+def test_visitor_or_agent_does_not_lead_the_database_to_an_empty_copy(cluster: Cluster, database: Database) -> None:
+    agent = {"image": SERVER["image"], "command": "sleep 900", "stop_signal": "KILL", "volumes": ["data:/data:ro"]}
+    database.compose("up -d", db=SERVER).check_returncode()
+    database.wait_ready(home := database.home())
+    database.sql(home, "CREATE TABLE rows AS SELECT 1")
+    run = ["node", "run", "--rm", "--host", "h2" if home == "h3" else "h3", "-v", "visitor_data:/data"]
+    refused = cluster.lab.exec("h1", [*run, "postgres:17-alpine", "true"], check=False)
+    assert f"visitor_data is on {home}" in refused.stderr
+    database.compose("up -d", db=SERVER, agent=agent | {"deploy": {"mode": "global"}}).check_returncode()
+    cluster.node("h1", "service", "scale", "visitor/db=0")
+    cluster.lab.exec("h1", [*run, "--label", "corral.volumes=per-host", "postgres:17-alpine", "true"])
+    cluster.node("h1", "service", "rm", "visitor/agent", "--yes")
+    cluster.node("h1", "service", "scale", "visitor/db=1")
+    database.wait_ready(database.home())
+    assert database.sql(database.home(), "TABLE rows") == "1"
+    database.compose("down --yes", db=SERVER).check_returncode()
+    undecided = database.compose("up -d --wait-timeout 20", db=SERVER)
+    assert (undecided.returncode > 0, "several copies" in undecided.stderr) == (True, True), undecided.stderr
+    database.compose(f"up -d --on {home}", db=SERVER).check_returncode()
+    database.wait_ready(home)
+    assert database.sql(home, "TABLE rows") == "1"
+
+
+def test_copied_folder_becomes_the_home_by_the_steps_of_the_guide(cluster: Cluster, database: Database) -> None:
+    server, lab = SERVER | {"volumes": ["/var/lib/copied:/var/lib/postgresql/data"]}, cluster.lab
+    database.compose("up -d --on h2", db=server).check_returncode()
+    database.wait_ready("h2")
+    database.sql("h2", "CREATE TABLE rows AS SELECT 1")
+    database.compose("down --yes", db=server).check_returncode()
+    archive = lab.exec("h2", ["sh", "-c", "tar czC /var/lib copied | base64"]).stdout
+    lab.exec("h3", ["sh", "-c", "base64 -d | tar xzC /var/lib"], input=archive)
+    cluster.node("h1", "volume", "rm", "h2:/var/lib/copied", "--yes")
+    database.compose("up -d --on h3", db=server).check_returncode()
+    database.wait_ready("h3")
+    assert database.sql("h3", "TABLE rows") == "1"
+
+
 def test_helper_does_not_make_a_live_backup_of_the_database(cluster: Cluster, database: Database) -> None:
     labels = {"corral.backup": "1m", "corral.backup.mode": "live", "corral.volumes": "shared"}
     helper = SERVER | {"command": "sleep 900", "stop_signal": "KILL", "labels": labels}

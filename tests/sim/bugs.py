@@ -1696,6 +1696,13 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "any container that requests a host takes the homes of its volumes",
+        "node.state.tables.containers",
+        "if txn.feature_level >= 5 or row.launch.requested_host_id",
+        "if row.launch.requested_host_id",
+        ("services",),
+    ),
+    Bug(
         "older provider is suspended only in its service",
         "node.state.tables.volume_moves",
         "islice(_suspended_containers(txn, service), SUSPENSION_BATCH)",

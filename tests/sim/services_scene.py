@@ -665,7 +665,10 @@ class ServicesStory:
         self._ask(c.RemoveService(id=service))
 
     async def _remove_move_label(self) -> None:
-        """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy."""
+        """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy.
+
+        A container that requests the old host does not change that.
+        """
         world = self.world
         self._begin(0, 1000, may_storm=False)
         plain = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", data_volumes=("cache:/cache",))
@@ -687,7 +690,24 @@ class ServicesStory:
         home = await run_and_stop()
         self._ask(c.UpgradeService(id=service, launch=plain, abandon_data=True))
         self._require(await run_and_stop() == home, "a container has left the copy of its volume that was in use")
+        await self._mount_elsewhere(service, replace(plain, requested_host_id=first))
+        self._require(await run_and_stop() == home, "a container on another host has taken the home of a volume")
         self._ask(c.RemoveService(id=service))
+
+    async def _mount_elsewhere(self, service: int, launch: LaunchConfig) -> None:
+        """Run a stand-alone container with `launch` once, while `service` has no container."""
+        world = self.world
+        self._ask(c.ActivateService(id=service))
+        self._ask(c.UpdateService(id=service, scale=0))
+        await self._until(lambda: all(row.service_id != service for row in world.rows()), "it does not scale down")
+        name, environment_id = f"visitor{max(world.state.containers)}", world.state.services[service].environment_id
+        self._ask(c.CreateContainer(uuid=name, environment_id=environment_id, name=name, launch=launch))
+        visitor = max(world.state.containers)
+        await self._until(lambda: world.state.containers[visitor].seen.starts > 0, "the visitor does not start")
+        self._ask(c.SetContainerDesired(id=visitor, desired="removed", why=""))
+        self._ask(c.DeactivateService(id=service))
+        await self._until(lambda: world.state.services[service].state == "inactive", "it does not stop")
+        self._ask(c.UpdateService(id=service, scale=1))
 
     # What acts have in common.
 

@@ -10,6 +10,7 @@ helper containers that run beside it.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from typing import TypeVar
 
 from node.model import Container, PortBinding
 from node.state.resources.addresses import address_number
@@ -17,6 +18,8 @@ from node.state.resources.neighbours import NeighbourIndex
 from node.state.resources.ports import HostPorts
 from node.state.resources.volumes import folder_keys, local_folders, local_volumes
 from node.state.rules.affinity import is_global
+
+T = TypeVar("T")
 
 
 class Allocations:
@@ -63,6 +66,11 @@ class Allocations:
         """(Service id, volume name or folder path) → host id → number of the service's containers that mount it.
 
         Containers that are being removed are not counted.
+        """
+        self.volume_users: dict[tuple[int, str], dict[tuple[int, int], int]] = {}
+        """(Environment id, volume or writable folder) → (host id, service id or 0) → number of containers.
+
+        Containers with the label of a global service are not counted.
         """
         for container in containers:
             self.add(container)
@@ -157,6 +165,10 @@ class Allocations:
         names, folders = local_volumes(launch), {} if is_global(launch.labels) else local_folders(launch)
         for key in (*names, *(key for path, writes in folders.items() for key in folder_keys(path, writes=writes))):
             _count_on_host(self.volumes, (container.environment_id, key), host_id, change)
+        if container.service_id is None or not is_global(launch.labels):
+            user = (host_id, container.service_id or 0)
+            for name in (*names, *(path for path, writes in folders.items() if writes)):
+                _count_on_host(self.volume_users, (container.environment_id, name), user, change)
         if container.service_id is not None and container.desired != "removed":
             for name in (*names, *folders):
                 _count_on_host(self.volumes_of_service, (container.service_id, name), host_id, change)
@@ -247,13 +259,13 @@ class Allocations:
         return {row.number for row in self.by_service.get(service_id, {}).values() if row.number is not None}
 
 
-def _count_on_host(counts: dict[tuple[int, str], dict[int, int]], key: tuple[int, str], host_id: int, by: int) -> None:
-    """Change a count; hosts and keys without any are left out."""
-    hosts = counts.setdefault(key, {})
-    hosts[host_id] = hosts.get(host_id, 0) + by
-    if not hosts[host_id]:
-        del hosts[host_id]
-        if not hosts:
+def _count_on_host(counts: dict[tuple[int, str], dict[T, int]], key: tuple[int, str], place: T, by: int) -> None:
+    """Change a count; places and keys without any are left out."""
+    places = counts.setdefault(key, {})
+    places[place] = places.get(place, 0) + by
+    if not places[place]:
+        del places[place]
+        if not places:
             del counts[key]
 
 

@@ -18,6 +18,7 @@ from node.state.resources.volumes import (
     is_on_network,
     is_within,
     local_volumes,
+    recorded_uses,
     shared_folders,
     sources_of,
     without_volumes,
@@ -83,9 +84,9 @@ def _volume_owners(host: Host, rows: Iterable[Container], services: Mapping[int,
     for row in rows:
         named = (name for name in row.launch.named_volumes if not is_on_network(row.launch, name))
         yield from ((name, _owner(row)) for name in (*named, *row.anonymous_volumes.values()))
-    live = {each for _, each in host.volumes} | {each.service_id for each in host.anonymous_volumes}
+    live = {each for _, each in recorded_uses(host)} | {each.service_id for each in host.anonymous_volumes}
     live = {each for each in live if each in services and services[each].removed is None}
-    yield from ((name, each if each in live else 0) for name, each in host.volumes if not is_folder(name))
+    yield from ((name, each if each in live else 0) for name, each in recorded_uses(host) if not is_folder(name))
     yield from ((each.name, each.service_id) for each in host.anonymous_volumes if each.service_id in live)
 
 
@@ -166,7 +167,7 @@ def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tu
     names = set(group.volumes)
     named = {name: service_id for name, service_id in source.volumes if name in names}
     slots = tuple(each for each in source.anonymous_volumes if each.name in names)
-    numbers = {name: number for name, number in source.volume_slots.items() if name in names}
+    numbers = {name: number for name, number in source.volume_slots.items() if name in names and number}
     target = replace(
         target, anonymous_volumes=(*target.anonymous_volumes, *slots), volume_slots=target.volume_slots | numbers
     )

@@ -91,9 +91,14 @@ def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
     )
 
 
+def recorded_uses(host: Host) -> Iterator[tuple[str, int]]:
+    """Yield (volume or folder, service id) for the owner and each sharer of the data that was left on a host."""
+    return ((name, each) for name, owner in host.volumes for each in (owner, *host.volume_sharers.get(name, ())))
+
+
 def _uses_on(state: State, host: Host) -> Iterator[tuple[DataKind, str, str, int, int]]:
     """Yield kind, name, path, service and container (0: none) of each use of data."""
-    for name, service_id in host.volumes:
+    for name, service_id in recorded_uses(host):
         yield _kind_of(name), name, "", service_id, 0
     for left in host.anonymous_volumes:
         if left.service_id in state.services and state.services[left.service_id].removed is None:
@@ -269,7 +274,17 @@ def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: 
     The record outlasts the container. `exists` tells whether a service id still exists; see `trim_volumes`.
     """
     volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
-    return _with_only(host, trim_volumes(volumes, [each for _, each in volumes], exists))
+    return with_records(host, volumes, exists)
+
+
+def with_records(host: Host, volumes: Sequence[tuple[str, int]], exists: Callable[[int], bool]) -> Host:
+    """Return `host` with this list of left-behind volumes, cut by `trim_volumes`.
+
+    A shared copy counts for a sharer that `exists`, so it stays when its last owner is removed.
+    """
+    sharers = host.volume_sharers
+    owners = [next(filter(exists, sharers[name]), owner) if name in sharers else owner for name, owner in volumes]
+    return _with_only(host, trim_volumes(volumes, owners, exists))
 
 
 def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
@@ -295,9 +310,10 @@ def without_volumes(host: Host, names: Collection[str]) -> Host:
 
 
 def _with_only(host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
-    """Return `host` with this list of left-behind volumes, and without the slot numbers of all others."""
+    """Return `host` with this list of left-behind volumes, and without the slots and sharers of all others."""
     slots = {name: host.volume_slots[name] for name, _ in volumes if name in host.volume_slots}
-    return msgspec.structs.replace(host, volumes=volumes, volume_slots=slots)
+    sharers = {name: host.volume_sharers[name] for name, _ in volumes if name in host.volume_sharers}
+    return msgspec.structs.replace(host, volumes=volumes, volume_slots=slots, volume_sharers=sharers)
 
 
 def allows_overlap(new: Iterable[LaunchConfig], feature_level: int = 5) -> bool:

@@ -54,7 +54,16 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     EnvironmentKey: frozenset({"copies"}),
     GitSource: frozenset({"deployments"}),
     Host: frozenset(
-        {"anonymous_volumes", "facts", "holds", "outdated_volumes", "volume_moves", "volume_slots", "volumes"}
+        {
+            "anonymous_volumes",
+            "facts",
+            "holds",
+            "outdated_volumes",
+            "volume_moves",
+            "volume_sharers",
+            "volume_slots",
+            "volumes",
+        }
     ),
     PullTask: frozenset({"hosts"}),
     Service: frozenset({"builds", "launch_history", "retained", "runs", "skip_dependencies", "upgrade"}),

@@ -17,6 +17,7 @@ from node.state.resources.allocations import Allocations
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.volume_claims import restore_targets
+from node.state.resources.volume_copies import record_copies
 from node.state.resources.volumes import (
     MAX_NAME,
     MOVE_LABEL,
@@ -31,13 +32,15 @@ from node.state.resources.volumes import (
     mounts_with_targets,
     parent_folders,
     shared_folders,
-    with_volumes_of,
     without_volumes,
 )
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.kept_data import MAX_NAMED
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
+
+MAX_SCANNED = 20_000
+"""Most launch configs and mounts of other services that one upgrade reads, since applying a command cannot pause."""
 
 
 class DataInUse(NamedTuple):
@@ -127,8 +130,7 @@ def plan_label_removal(
         return [], [*losses, f"{warning}, since that is on {where}, and {obstacle}, or confirm this"]
     if len(in_use) > 1:
         losses.append(f"{warning}, if a replica no longer fits on its host: confirm this")
-    live, names = {row.id for row in state.services.values() if row.removed is None}, sorted(data.trackable)
-    homes = [with_volumes_of(state.hosts[each], data.rows[0], names, live.__contains__) for each in sorted(in_use)]
+    homes = [record_copies(state, state.hosts[each], data.rows[0], sorted(data.trackable)) for each in sorted(in_use)]
     earlier = list(_without_earlier_copies((state.hosts[each] for each in records if each not in in_use), data))
     if earlier:
         copies = _list(f"{name} on {host.name}" for host, forgotten in earlier for name in forgotten)
@@ -184,23 +186,30 @@ def _obstacles(
             yield f"a container or restore on {state.hosts[min(held - in_use)].name} has another copy: {advice}"
         elif name in data.trackable:
             earlier += ((name, host_id) for host_id in sorted(homes - in_use))
-    for other in _other_users(state, new, {name for name, _ in earlier}):
-        yield f"the service {other.name} needs another host's copy: copy what you need"
-    for name, host in ((name, state.hosts[at].name) for name, at in earlier if records[at][name] != new.id):
+    yield from _other_users(state, new, {name for name, _ in earlier})
+    foreign = (
+        (name, at) for name, at in earlier if records[at][name] != new.id or name in state.hosts[at].volume_sharers
+    )
+    for name, host in ((name, state.hosts[at].name) for name, at in foreign):
         advice = f"if nobody needs that, remove {new.name}, run `node volume rm {host}:{name}` and deploy again"
-        yield f"{host} has a copy that this service did not leave: {advice}"
+        yield f"{host} has a copy that others have used: {advice}"
 
 
-def _other_users(state: State, service: Service, names: Set[str]) -> Iterator[Service]:
-    """Yield the other services that mount any of the volumes or folders `names`, now or after a rollback."""
+def _other_users(state: State, service: Service, names: Set[str]) -> Iterator[str]:
+    """Yield an obstacle for each other service that mounts any of the data `names`, now or after a rollback."""
+    scanned = 0
     around = {*names, *(each for name in names for each in parent_folders(name) if not is_system_path(each))}
     inside = tuple(f"{name}/" for name in names if is_folder(name))
     for _, other in sorted(state.services.items()) if names else ():
         if other.id != service.id and other.environment_id == service.environment_id and other.removed is None:
             launches = (*launches_of(other.launch, other.sidekicks), *earlier_launches(other))
+            scanned += sum(1 + len(each.data_volumes) for each in launches)
+            if scanned > MAX_SCANNED:
+                yield "there are too many services to tell whether one needs another host's copy: copy what you need"
+                return
             mounts = set[str]().union(*(each.data_volumes for each in launches if not may_lose_data(each)))
             if any(each in around or each.startswith(inside) for each in mount_sources(mounts)):
-                yield other
+                yield f"the service {other.name} needs another host's copy: copy what you need"
 
 
 def _data_of(service: Service) -> set[str]:

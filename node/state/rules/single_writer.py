@@ -86,7 +86,7 @@ def with_slot_of(state: State, host: Host, row: Container) -> Host:
     Only a writer whose service has data per host counts, so a backup job with the same volume changes nothing.
     """
     service = state.services.get(row.service_id or 0)
-    if service is None or row.number is None:
+    if service is None or row.number is None or is_global(service.launch.labels):
         return host
     if not has_data_per_host(launches_of(service.launch, service.sidekicks), path_of(state, service.id)):
         return host

@@ -49,6 +49,7 @@ from node.state.resources.slot_volumes import (
     record_left_volumes,
     slot_number,
 )
+from node.state.resources.volume_copies import record_copies
 from node.state.resources.volumes import (
     allows_overlap,
     local_data,
@@ -604,8 +605,11 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
         return found is not None and found.removed is None
 
     if names := local_data(row.launch):
-        host = with_volumes_of(txn.table(Host)[row.host_id], row, names, exists)
-        txn.put(with_slot_of(txn.view(), host, row) if txn.feature_level >= 5 else host)
+        host = txn.table(Host)[row.host_id]
+        if txn.feature_level >= 5:
+            txn.put(with_slot_of(txn.view(), record_copies(txn.view(), host, row, names), row))
+        else:
+            txn.put(with_volumes_of(host, row, names, exists))
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
@@ -617,8 +621,8 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
 
 
 def _forget_other_copies(txn: Txn, row: Container) -> None:
-    """Forget other hosts' copies of a pinned container's volumes: by pinning it, the user says where the data is."""
-    if row.launch.requested_host_id is None or not (names := local_data(row.launch)):
+    """Forget other hosts' copies of a pinned container's volumes, as members of feature level 4 do."""
+    if txn.feature_level >= 5 or row.launch.requested_host_id is None or not (names := local_data(row.launch)):
         return
     for host in list(txn.table(Host).values()):
         if host.volumes and host.environment_id == row.environment_id and host.id != row.host_id:

@@ -42,7 +42,7 @@ from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import MAX_NAME, data_on_host, trim_volumes, without_volumes
+from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import machine_of_host, remove_machine
@@ -119,6 +119,19 @@ def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
     return Done("cluster", command.level)
 
 
+def _readmitted(row: Host, old: Host, at: int) -> Host:
+    """Return the new `row` of a host with the fields that it keeps from its `old` one from feature level 5."""
+    return msgspec.structs.replace(
+        row,
+        returned_at=old.returned_at if old.up else at,
+        volume_slots=old.volume_slots,
+        volume_sharers=old.volume_sharers,
+        volume_moves=old.volume_moves,
+        holds=old.holds,
+        outdated_volumes=old.outdated_volumes,
+    )
+
+
 @handles(AdmitHost)
 def admit_host(txn: Txn, command: AdmitHost) -> Done:
     """Add a joining host, allocate its overlay subnet and count the use of its join token.
@@ -168,14 +181,7 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         anonymous_volumes=old.anonymous_volumes if old is not None else (),
     )
     if old is not None and txn.feature_level >= 5:
-        row = msgspec.structs.replace(
-            row,
-            returned_at=old.returned_at if old.up else txn.at,
-            volume_slots=old.volume_slots,
-            volume_moves=old.volume_moves,
-            holds=old.holds,
-            outdated_volumes=old.outdated_volumes,
-        )
+        row = _readmitted(row, old, txn.at)
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
         drop_lost_keys(txn)
@@ -386,8 +392,7 @@ def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
     has_home = volumes_with_home(txn, rows[0].environment_id, {name})
     for row in rows:
         if not has_home and not blocking_claim(row, [name], "container"):
-            volumes = (*row.volumes, (name, 0))
-            txn.put(msgspec.structs.replace(row, volumes=trim_volumes(volumes, [each for _, each in volumes], exists)))
+            txn.put(with_records(row, (*row.volumes, (name, 0)), exists))
     return Done("host", rows[0].id)
 
 

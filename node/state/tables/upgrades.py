@@ -57,6 +57,7 @@ from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.disposable_providers import check_providers
 from node.state.rules.kept_data import check_successor, unmounted_data
 from node.state.rules.move_label_removal import data_in_use, plan_label_removal
+from node.state.rules.requested_hosts import check_requested_host, mode_change_losses
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_single_writer, check_upgraded_writers, newly_contested_volume
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
@@ -248,6 +249,8 @@ def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool)
         losses += given_up
         for host in recorded:
             txn.put(host)
+        check_requested_host(txn.view(), before, after, rows)
+        losses += mode_change_losses(txn.view(), before, after, rows)
     if losses and not is_confirmed:
         raise RefusedError("InvalidOption", "; ".join(losses), "abandonData")
 

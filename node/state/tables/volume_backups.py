@@ -16,6 +16,7 @@ from node.state.host_removal import MAX_NAMED, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
 from node.state.resources.slot_volumes import MAX_PATH
 from node.state.resources.volume_claims import check_unclaimed, restore_targets
+from node.state.resources.volume_copies import inherit_users
 from node.state.resources.volumes import (
     MAX_NAME,
     data_on_host,
@@ -24,6 +25,7 @@ from node.state.resources.volumes import (
     read_mounts,
     shared_folders,
     trim_volumes,
+    with_records,
 )
 from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
@@ -221,6 +223,8 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
         outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
         txn.put(replace(_with_volumes(txn, host, row.volumes), outdated_volumes=outdated))
         if dead is not None:
+            rows, names = txn.allocations.rows_on_host.get(dead.id, {}).values(), (each.name for each in row.volumes)
+            txn.put(inherit_users(txn.view(), txn.table(Host)[host.id], dead, rows, names))
             remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
             for service in list(repinned_services(txn, dead, host)) if txn.feature_level >= 5 else ():
                 txn.put(service)
@@ -261,5 +265,5 @@ def _with_volumes(txn: Txn, host: Host, volumes: Iterable[TaskVolume]) -> Host:
         for each in new
         if each.path and exists(each.service_id)
     )
-    host = replace(host, volumes=trim_volumes(named, [each for _, each in named], exists))
+    host = with_records(host, named, exists)
     return replace(host, anonymous_volumes=trim_volumes(slots, [each.service_id for each in slots], exists))

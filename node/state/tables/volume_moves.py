@@ -25,6 +25,7 @@ from node.state.resources.migration_groups import (
     replaced_units,
 )
 from node.state.resources.volume_claims import check_unclaimed
+from node.state.resources.volume_copies import inherit_users
 from node.state.rules.disposable_providers import suspended_providers, with_suspended_labels
 from node.state.rules.single_writer import with_slot_of
 from node.state.tables.hosts import host_by_node, live_host
@@ -165,9 +166,9 @@ def _hand_over(txn: Txn, source: Host, target: Host, group: MigrationGroup) -> H
     for row in group.rows:
         txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
         source = with_slot_of(txn.view(), source, row)
-    source, target = after_move(source, target, group, txn.at)
-    txn.put(target)
-    return source
+    emptied, target = after_move(source, target, group, txn.at)
+    txn.put(inherit_users(txn.view(), target, source, group.rows, group.volumes))
+    return emptied
 
 
 def _moved(row: Container, target: Host, at: int) -> Container:

@@ -323,3 +323,39 @@ async def test_recreated_service_does_not_return_to_a_copy_from_before_its_move_
     assert "has data on h2, but" in str((await site_with(state, 1, 2).create()).body)
     site = site_with(done(state, c.ForgetVolume(host_id=1, name="db")), 2)
     assert ((await site.create()).status, site.placed_on()) == (201, [2])
+
+
+def _with_database(*commands: c.SingleCommand, **launch: Any) -> State:
+    """Return a cluster in which a service has run with the volume `db` on h1."""
+    return after(with_service(with_stack(grown(3)), launch=having("db", **launch), scale=1), *commands)
+
+
+@pytest.mark.parametrize("scale", [0, 1])
+async def test_requested_host_must_have_the_data_of_a_service(scale: int) -> None:
+    site = Site(state=_with_database(c.UpdateService(id=1, scale=scale)))
+    for host, status in (("1h3", 409), ("1h1", 201)):
+        assert (await site.client.post(f"{PROJECT}/containers", LAUNCH | {"requestedHostId": host})).status == status
+        assert (await site.create(requestedHostId=host)).status == status
+
+
+async def test_recreated_service_cannot_request_a_host_without_its_data() -> None:
+    site = Site(state=_with_database(c.RemoveService(id=1)))
+    assert "the volume db is on h1" in str((await site.create(requestedHostId="1h3")).body)
+
+
+async def test_services_that_request_their_hosts_may_each_have_a_copy() -> None:
+    assert (await Site(state=_with_database(requested_host_id=1)).create(requestedHostId="1h3")).status == 201
+
+
+async def test_service_that_requests_a_host_without_the_existing_volume_must_ask_for_its_own() -> None:
+    site = Site(3)
+    assert "the volume db is on h3" in str((await site.create(requestedHostId="1h1")).body)
+    assert (await site.create(requestedHostId="1h1", labels={"corral.volumes": "per-host"})).status == 201
+
+
+async def test_folder_that_a_purged_global_service_has_left_is_not_ignored() -> None:
+    config = having("/srv/db", labels=pinned_to("h3", GLOBAL))
+    state = after(with_service(with_stack(grown(3)), launch=config), c.RemoveService(id=1))
+    site = Site(state=replace(state, services={}, containers={}))
+    site.engines[node_id(3)].folders["/srv/db"] = True
+    assert "has data on h3" in str((await site.create(dataVolumes=["/srv/db:/data"])).body)

@@ -4,7 +4,7 @@ A volume's *homes* are the hosts where an existing or planned container uses it,
 the home of the volumes that some service mounts along with it, or that service would fit nowhere. A bind-mounted folder
 that any container writes to counts as a volume, also for containers that only read it or mount a parent or subfolder.
 Anonymous volumes belong to a *slot*, a container's number within its service. A *unit* is a container with its
-sidecars, and `launches` are their configurations.
+sidecars, and `launches` are their configurations. The scheduler does not guess between several copies.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -20,18 +20,20 @@ from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim, restore_targets
+from node.state.resources.volume_copies import follows_data, is_global_service, left_by, requested_host
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
     is_folder,
     is_within,
+    local_data,
     local_folders,
     local_volumes,
     overlapping_keys,
     shared_folders,
     sources_of,
 )
-from node.state.rules.affinity import is_global
+from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
 from node.state.units import launches_of
 
@@ -67,6 +69,19 @@ class HasSlotData(HasVolume):
 
     remedy = "see docs/concepts/volumes.md, for how to give that data up"
     what = "its data in"
+
+
+@dataclass(frozen=True)
+class SeveralCopies(Filter):
+    """Excludes the hosts with copies of the volume or folder `name`, since nothing tells which has the right data."""
+
+    remedy = "compare the copies, and choose a host, as with `node compose up -d --on HOST` or `node run --host HOST`"
+    name: str
+    hosts: frozenset[int]
+    """The ids of the hosts that the filter excludes."""
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return f"with one of several copies of {shorten_name(self.name)}" if host.id in self.hosts else None
 
 
 @dataclass(frozen=True)
@@ -140,30 +155,35 @@ class VolumeHomes:
     def slots_by_host(self, service: Service) -> Mapping[int, int]:
         """Map the id of each host on which a replica has left the service's per-host data to that replica's number."""
         names = self._names(_launches(service))
-        return {host.id: host.volume_slots[name] for name in names for host in self._hosts if name in host.volume_slots}
+        return {host.id: slot for name in names for host in self._hosts if (slot := host.volume_slots.get(name))}
 
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
     ) -> tuple[Filter, ...]:
-        """Return the hard filters that a new unit's volumes impose; none if the unit requests a host.
+        """Return the hard filters that a new unit's volumes impose.
 
         If some homes of a volume have no container of the service `service_id`, the unit must go to one of those homes.
-        Pass `in_place` to lift that rule for a unit that replaces another unit on the same host. Otherwise a volume
-        with a single home pins the unit there. If each container keeps its own data, the unit avoids the homes instead.
+        Pass `in_place` to lift that rule for a unit that replaces another unit on the same host. Otherwise the unit
+        needs one of the `_best` homes. If each container keeps its own data, the unit avoids the homes instead.
+        A unit that requests a host only waits if its own service has the data elsewhere, as after a rollback.
         """
         names = self._names(launches)
-        if not names or any(each.requested_host_id is not None for each in launches):
-            return ()
+        if (requested := requested_host(launches)) is not None or not names:
+            return tuple(self._own_elsewhere(names, service_id, requested or 0))
         spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
             linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
-            return tuple(islice((_volume_filter(name, homes) for name in linked if (homes := self._homes(name))), 1))
+            best = ((name, self._best(name, self._homes(name), None)) for name in linked)
+            return tuple(islice((_volume_filter(name, homes) for name, homes in best if homes), 1))
         found: list[Filter] = []
+        if not spreads:
+            known = {name: self._best(name, homes, service_id) for name, homes in known.items()}
+            found += islice(self._undecided(launches, known, service_id), 1)
         for name, homes in known.items():
             if not in_place and (vacant := self._vacant(name, homes, service_id)):
                 found.append(_volume_filter(name, vacant))
-            elif not spreads and len(homes) == 1:  # What is on several hosts already goes on like that.
+            elif not spreads:
                 found.append(_volume_filter(name, homes))
             elif spreads and not in_place and any(sources_of(each).get(name) for each in launches):
                 found.append(NoOtherWriter(name, homes))
@@ -233,6 +253,64 @@ class VolumeHomes:
         in_use = (self._allocations.volumes.get((self._environment_id, key), ()) for key in keys)
         return frozenset[int]().union(*in_use, *(self._left_behind.get(key, ()) for key in keys))
 
+    def _copies(self, name: str) -> dict[int, set[int]]:
+        """Map the id of each host whose copy of a volume is not only a global service's to its users' ids."""
+        found = {host_id: set(ids) for host_id, ids in self._left_behind.get(name, {}).items() if ids}
+        for host_id, service_id in self._allocations.volume_users.get((self._environment_id, name), ()):
+            if not is_global_service(self._state, service_id):
+                found.setdefault(host_id, set()).add(service_id)
+        return found
+
+    def _own(self, name: str, service_id: int | None) -> frozenset[int]:
+        """Return the hosts on which a service uses a volume, or has left it."""
+        return frozenset(host_id for host_id, users in self._copies(name).items() if service_id in users)
+
+    def _own_elsewhere(self, names: Iterable[str], service_id: int | None, requested: int) -> Iterator[Filter]:
+        """Yield a filter for each volume that a service has, but that is not on the host which it has `requested`."""
+        for name in names:
+            if requested not in self._copies(name) and (own := self._own(name, service_id)):
+                yield _volume_filter(name, own)
+
+    def _best(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
+        """Return those of the `homes` that are the service's own; otherwise those not only of global services.
+
+        If the service has more copies than replicas, as after it had data per host, those in use come first.
+        """
+        if len(homes) < 2:
+            return homes
+        own = homes & self._own(name, service_id)
+        if len(own) > self._replicas(service_id):
+            in_use = self._allocations.volume_users.get((self._environment_id, name), ())
+            own = own.intersection(host_id for host_id, user in in_use if user == service_id) or own
+        return own or homes.intersection(self._copies(name)) or homes
+
+    def _replicas(self, service_id: int | None) -> int:
+        return 1 if service_id is None else max(1, self._state.services[service_id].scale)
+
+    def _undecided(
+        self, launches: Sequence[LaunchConfig], best: Mapping[str, frozenset[int]], service_id: int | None
+    ) -> Iterator[Filter]:
+        """Yield a filter for each volume with several `best` homes that a unit's host rules and other data all allow.
+
+        Any copy will do if the service has a replica for each of its own, or if another service has them per host.
+        Copies of global services count only for a service that has had containers: at feature level 4, a global
+        service could take over its record.
+        """
+        has_run = service_id is not None and self._state.services[service_id].create_index > 0
+        for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
+            followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
+            uses_all = self._own(name, service_id) and len(best[name]) <= self._replicas(service_id)
+            if uses_all or any(self._spreads(_launches(each), each.id) for each in followers):
+                continue
+            hosts = frozenset(
+                host_id
+                for host_id in self._copies(name) or (best[name] if has_run else ())
+                if all(host_id in homes for homes in best.values())
+                if all(allows_host(each.labels, self._state.hosts[host_id].rule_labels) for each in launches)
+            )
+            if len(hosts) > 1:
+                yield SeveralCopies(name, hosts)
+
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the best homes without a container of the service.
 
@@ -240,17 +318,13 @@ class VolumeHomes:
         that creates an empty volume on every host.
         """
         vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
-        left_by = self._left_behind.get(name, {})
-        if own := frozenset(each for each in vacant if left_by.get(each) == (service_id or 0)):
+        leavers = self._left_behind.get(name, {})
+        if own := frozenset(each for each in vacant if (service_id or 0) in leavers.get(each, ())):
             return own
         users = self._users.get(name, ())[:MAX_LINKED]
         in_use = (self._allocations.volumes_of_service.get((each.id, name), ()) for each in users)
-        left = (host_id for host_id, owner in left_by.items() if not self._is_global(owner))
+        left = (host_id for host_id, ids in leavers.items() if ids)
         return vacant.intersection(chain(left, *in_use)) or vacant
-
-    def _is_global(self, service_id: int) -> bool:
-        service = self._state.services.get(service_id)
-        return service is not None and is_global(service.launch.labels)
 
     def _linked(self, names: Iterable[str]) -> Iterable[Service]:
         """Return the services with these volumes, then those with their other volumes, and so on."""
@@ -279,18 +353,18 @@ class VolumeHomes:
         return set[str]().union(*holds, *(host.outdated_volumes for host in self._hosts))
 
     @cached_property
-    def _left_behind(self) -> dict[str, dict[int, int]]:
-        """Volume, or key of a folder → host → the service that has left it there; 0 if it is being restored there."""
-        found: dict[str, dict[int, int]] = {}
+    def _left_behind(self) -> dict[str, dict[int, set[int]]]:
+        """Volume, or key of a folder → host → who has left it there (see `left_by`); 0 if it is being restored."""
+        found: dict[str, dict[int, set[int]]] = {}
         for host in self._hosts:
-            for name, service_id in host.volumes:
-                if not (is_folder(name) and self._is_global(service_id)):
+            for name, owner in host.volumes:
+                if (ids := left_by(self._state, host, name, owner)) or not is_folder(name):
                     for key in folder_keys(name, writes=True) if is_folder(name) else (name,):
-                        found.setdefault(key, {})[host.id] = service_id
+                        found.setdefault(key, {})[host.id] = ids
         members = {host.id for host in self._hosts}
         for name, host_id in restore_targets(self._state.volume_tasks.values(), self._environment_id):
             if host_id in members:
-                found.setdefault(name, {}).setdefault(host_id, 0)
+                found.setdefault(name, {}).setdefault(host_id, {0})
         return found
 
     @cached_property

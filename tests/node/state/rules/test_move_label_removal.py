@@ -11,6 +11,7 @@ from node import commands as c
 from node.model import LaunchConfig, Refused, Schedule, State, VolumeOptions
 from node.state import apply
 from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
+from node.state.rules.move_label_removal import MAX_SCANNED
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import NOW, live, planned, report
 from tests.node.plan.leader.services.test_recovery import settled
@@ -107,6 +108,20 @@ def test_service_gives_up_only_the_copies_that_it_has_left_itself(owner: int) ->
     state = running(labelled(PLAIN))
     state = replace(state, hosts={**state.hosts, 3: replace(state.hosts[3], volumes=(("data", owner),))})
     assert "node volume rm h3:data" in question(state, PLAIN)
+    assert done(state, upgrade(PLAIN, confirmed=True)).hosts == state.hosts
+
+
+def test_earlier_copy_stays_if_there_are_too_many_services_to_check() -> None:
+    state = moved(after(running(PLAIN), upgrade(labelled(PLAIN)), FINISH))
+    many = launch(data_volumes=tuple(f"v{number}:/{number}" for number in range(64)))
+    for number in range(MAX_SCANNED // 64):
+        state = with_service(state, f"s{number}", launch=many, scale=0)
+    assert "too many services" in question(state, PLAIN)
+
+
+def test_earlier_copy_stays_recorded_for_a_removed_sharer() -> None:
+    state = after(settled(with_service(running(PLAIN), "other", launch=PLAIN, scale=1)), c.UpdateService(id=2, scale=0))
+    state = moved(after(state, upgrade(labelled(PLAIN)), FINISH, c.RemoveService(id=2)))
     assert done(state, upgrade(PLAIN, confirmed=True)).hosts == state.hosts
 
 

@@ -88,6 +88,14 @@ def test_a_rescue_removes_the_dead_host_and_brings_its_service_to_the_restored_v
     assert [row.host_id for row in settled(replica.state).containers.values() if row.removed is None] == [3]
 
 
+def test_a_rescue_records_all_users_of_a_volume() -> None:
+    replica = FakeReplica(settled(with_service(with_database().state, launch=launch(data_volumes=("db:/b",)))))
+    for command in (c.MarkHostDown(id=1, why=""), rescue()):
+        replica.apply(command)
+    report(replica, "done")
+    assert [each.service_ids for each in data_on_host(replica.state, 2)] == [(1, 2)]
+
+
 def test_a_host_that_comes_back_during_its_rescue_keeps_its_data_and_its_place() -> None:
     replica = with_database()
     for command in (c.MarkHostDown(id=1, why=""), rescue(), c.MarkHostUp(id=1, why="")):

@@ -105,6 +105,12 @@ def test_number_of_a_replica_moves_with_its_data() -> None:
     assert (state.hosts[1].volume_slots, state.hosts[2].volume_slots) == ({}, {"db": 1})
 
 
+def test_all_users_of_a_volume_are_recorded_on_its_new_host() -> None:
+    state = done(on_h1(("db:/a",), ("db:/b",)), c.Batch(commands=(MOVE, step("copying"), step("stopping"))))
+    target = done(settled(state), step("done")).hosts[2]
+    assert (target.volumes, target.volume_sharers) == ((("db", 2),), {"db": (1,)})
+
+
 def test_containers_run_on_the_source_again_after_a_failure() -> None:
     state = done(settled(stopping()), step("failed"))
     assert [(row.id, row.host_id) for row in running(state)] == [(1, 1)]

@@ -134,12 +134,6 @@ def test_service_returns_to_its_own_copy_of_a_volume() -> None:
     assert hosts(after(state, CLOSE, REPLACE)) == [2]
 
 
-def test_requested_host_becomes_the_home() -> None:
-    loader = having("db", requested_host_id=3, command=("restore",))
-    restore = c.CreateContainer(uuid="u", environment_id=5, name="restore", launch=loader)
-    assert hosts(after(shop(scale=1, launch=DB), c.RemoveService(id=1), restore, AGAIN)) == [3, 3]
-
-
 @pytest.mark.parametrize(
     "config",
     [

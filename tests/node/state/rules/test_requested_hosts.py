@@ -1,0 +1,157 @@
+"""Containers that cannot follow their data never lead a service away from its own."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import LaunchConfig
+from node.state import apply
+from node.state.protection import is_harmless
+from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, with_records
+from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
+from tests.fakes.states import admit, done, launch, with_service
+from tests.node.plan.leader.placement.test_volume_homes import (
+    AGAIN,
+    CLOSE,
+    DB,
+    OPEN,
+    PER_HOST,
+    PG,
+    REPLACE,
+    after,
+    hosts,
+    written,
+)
+from tests.node.plan.leader.services.test_lifecycle import NOW, live, shop
+
+GLOBAL = {GLOBAL_LABEL: "true"}
+DOWN, UP = c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=1)
+
+
+def visitor(config: LaunchConfig, host_id: int, **more: Any) -> c.CreateContainer:
+    config = replace(config, requested_host_id=host_id, command=("ls",), **more)
+    return c.CreateContainer(uuid=f"on{host_id}", environment_id=5, name=f"on{host_id}", launch=config)
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("kind", ["container", "service", "global"])
+def test_service_waits_for_its_own_copy_whoever_has_mounted_that_name(config: LaunchConfig, kind: str) -> None:
+    state = after(shop(scale=1, launch=config), DOWN)
+    for host_id in (3, 1):
+        if kind == "container":
+            state = after(state, visitor(config, host_id))
+            state = after(state, c.SetContainerDesired(id=max(state.containers), desired="removed", why=""))
+        else:
+            place: Any = {"labels": GLOBAL} if kind == "global" else {"requested_host_id": host_id}
+            state = after(with_service(state, f"on{host_id}", launch=replace(config, **place)))
+            state = after(state, c.RemoveService(id=max(state.services)))
+    state = after(state, CLOSE, UP)
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+
+
+def test_requested_host_becomes_the_home_at_level_4() -> None:
+    state = replace(shop(scale=1, launch=DB), feature_level=4)
+    assert hosts(after(state, DOWN, visitor(DB, 3), UP)) == [3, 3]
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+def test_copies_of_a_global_service_attract_nobody_even_after_its_row_is_purged(config: LaunchConfig) -> None:
+    state = with_service(after(shop(scale=1, launch=config)), "agent", launch=replace(config, labels=GLOBAL))
+    state = replace(after(state, c.RemoveService(id=1), c.RemoveService(id=2)), services={}, containers={})
+    state = after(state, CLOSE, replace(AGAIN, launch=config))
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+
+
+@pytest.mark.parametrize(
+    "change", [c.RemoveService(id=2), c.UpgradeService(id=2, launch=replace(DB, labels=GLOBAL), abandon_data=True)]
+)
+def test_neighbour_that_leaves_a_copy_last_does_not_take_it_from_a_service(change: c.SingleCommand) -> None:
+    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1)
+    state = after(state, visitor(DB, 3), DOWN, replace(DOWN, id=2), change, UP)
+    assert [row.host_id for row in live(state) if row.service_id == 1] == [1]
+
+
+def test_replicas_that_share_a_volume_do_not_spread_to_the_copies_of_a_global_service() -> None:
+    state = after(shop(scale=1, launch=replace(DB, labels={"corral.volumes": "shared"})))
+    state = after(with_service(state, "agent", launch=replace(DB, labels=GLOBAL)), replace(UP, scale=3))
+    assert hosts(state) == [1, 1, 1, 1, 2, 3]
+
+
+def test_rollback_to_a_requested_host_does_not_start_without_the_data() -> None:
+    state = done(shop(scale=1, launch=replace(DB, requested_host_id=1)), CLOSE)
+    state = after(state, c.UpgradeService(id=1, launch=DB), OPEN, c.RollBackUpgrade(id=1), REPLACE)
+    assert (hosts(state), "without the volume db" in str(state.services[1].message)) == ([], True)
+
+
+def test_service_with_data_per_host_does_not_take_the_record_of_another() -> None:
+    state = with_service(after(shop(scale=1, launch=DB), DOWN), "agent", launch=PER_HOST, scale=3)
+    state = after(state, c.UpdateService(id=2, scale=0), CLOSE, UP)
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+
+
+def test_scheduler_does_not_guess_between_unclaimed_copies() -> None:
+    state = after(shop(scale=1, launch=DB), c.RemoveService(id=1), visitor(DB, 3))
+    assert "several copies of db (h1, h3)" in str(after(state, AGAIN).services[2].message)
+    assert hosts(after(state, replace(AGAIN, launch=replace(DB, labels=pinned_to("h1", {}))))) == [1, 3]
+
+
+@pytest.mark.parametrize(("old", "new"), [({}, GLOBAL), (GLOBAL, {})])
+def test_service_with_data_asks_before_it_changes_its_mode(old: dict[str, str], new: dict[str, str]) -> None:
+    state = after(shop(scale=1, launch=replace(DB, labels=old)))
+    upgrade = c.UpgradeService(id=1, launch=replace(DB, labels=new))
+    assert "has data in db" in str(apply(state, upgrade, at=NOW).result)
+    done(state, replace(upgrade, abandon_data=True))
+
+
+@pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
+@pytest.mark.parametrize("before", [None, 1])
+@pytest.mark.parametrize("scale", [DOWN, UP])
+def test_upgrade_cannot_request_a_host_without_the_data(
+    config: LaunchConfig, before: int | None, scale: c.UpdateService
+) -> None:
+    def upgrade(host_id: int, **more: Any) -> c.UpgradeService:
+        return c.UpgradeService(id=1, launch=replace(config, requested_host_id=host_id, command=("new",), **more))
+
+    state = after(shop(scale=1, launch=replace(config, requested_host_id=before)))
+    state = after(state if config.data_volumes else written(state), scale)
+    assert "on h1: request that host" in str(apply(state, upgrade(2), at=NOW).result)
+    done(state, upgrade(1))
+    done(state, upgrade(2, labels={"corral.move": "always"}))
+    done(replace(state, feature_level=4), upgrade(2))
+
+
+def test_shared_copy_is_remembered_after_its_last_owner_is_removed() -> None:
+    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1)
+    host = after(state, DOWN, c.RemoveService(id=2)).hosts[1]
+    flood = [(f"v{number}", 0) for number in range(MAX_REMEMBERED)]
+    assert ("db", 2) in with_records(host, (*host.volumes, *flood), {1}.__contains__).volumes
+
+
+def test_sharers_are_bookkeeping_that_survives_a_readmission() -> None:
+    before = after(with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1))
+    state = after(before, DOWN, replace(DOWN, id=2))
+    assert is_harmless(before.hosts[1], state.hosts[1])
+    assert [each.service_ids for each in data_on_host(done(state, admit(1)), 1)] == [(1, 2)]
+
+
+def test_upgrade_that_adds_a_mount_does_not_create_another_copy() -> None:
+    state = after(shop(scale=1), visitor(DB, 2), visitor(DB, 3), c.UpgradeService(id=1, launch=DB))
+    assert not data_on_host(state, 1)
+    assert "several copies" in str(state.services[1].message)
+
+
+def test_service_whose_record_a_global_service_took_at_level_4_waits_for_a_choice() -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN)
+    state = after(with_service(state, "agent", launch=replace(DB, labels=GLOBAL)), c.RemoveService(id=2))
+    assert "several copies" in str(after(replace(state, feature_level=5), UP).services[1].message)
+
+
+def test_service_that_had_data_per_host_never_switches_to_the_copy_of_a_former_replica() -> None:
+    state = after(shop(scale=3, launch=PER_HOST), UP)
+    home = hosts(state)
+    state = after(state, c.UpgradeService(id=1, launch=DB, interval_ms=0), c.FinishUpgrade(id=1))
+    assert hosts(state) == home
+    for waiting in (after(state, replace(REPLACE, id=max(state.containers))), after(state, DOWN, UP)):
+        assert (hosts(waiting), "several copies" in str(waiting.services[1].message)) == ([], True)
