@@ -75,7 +75,7 @@ class HasSlotData(HasVolume):
 class SeveralCopies(Filter):
     """Excludes the hosts with copies of the volume or folder `name`, since nothing tells which has the right data."""
 
-    remedy = "compare the copies, and choose a host, as with `node compose up -d --on HOST` or `node run --host HOST`"
+    remedy = "compare the copies, and choose one with a host rule, `node compose up --on` or `node run --host`"
     name: str
     hosts: frozenset[int]
     """The ids of the hosts that the filter excludes."""
@@ -292,24 +292,27 @@ class VolumeHomes:
     ) -> Iterator[Filter]:
         """Yield a filter for each volume with several `best` homes that a unit's host rules and other data all allow.
 
-        Any copy will do if the service has a replica for each of its own, or if another service has them per host.
-        Copies of global services count only for a service that has had containers: at feature level 4, a global
-        service could take over its record.
+        Any copy will do if the service has a replica for each of its own. So does any of the copies that another
+        service keeps on each host, unless the unit writes and a copy was left behind, perhaps by its predecessor.
         """
-        has_run = service_id is not None and self._state.services[service_id].create_index > 0
+        written = {name for each in launches for name, writes in sources_of(each).items() if writes}
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
-            followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
             uses_all = self._own(name, service_id) and len(best[name]) <= self._replicas(service_id)
-            if uses_all or any(self._spreads(_launches(each), each.id) for each in followers):
+            may_return = name in written and name in self._left_behind
+            if uses_all or (not may_return and self._is_kept_per_host(name)):
                 continue
             hosts = frozenset(
                 host_id
-                for host_id in self._copies(name) or (best[name] if has_run else ())
-                if all(host_id in homes for homes in best.values())
+                for host_id in best[name].intersection(*best.values())
                 if all(allows_host(each.labels, self._state.hosts[host_id].rule_labels) for each in launches)
             )
             if len(hosts) > 1:
                 yield SeveralCopies(name, hosts)
+
+    def _is_kept_per_host(self, name: str) -> bool:
+        """Whether only global services have a volume, or a service has a copy of it for each replica."""
+        followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
+        return not self._copies(name) or any(self._spreads(_launches(each), each.id) for each in followers)
 
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the best homes without a container of the service.

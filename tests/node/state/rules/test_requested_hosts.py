@@ -155,3 +155,11 @@ def test_service_that_had_data_per_host_never_switches_to_the_copy_of_a_former_r
     assert hosts(state) == home
     for waiting in (after(state, replace(REPLACE, id=max(state.containers))), after(state, DOWN, UP)):
         assert (hosts(waiting), "several copies" in str(waiting.services[1].message)) == ([], True)
+
+
+@pytest.mark.parametrize("config", [PER_HOST, replace(DB, labels=GLOBAL)])
+def test_new_writer_gets_any_of_the_copies_per_host_only_if_none_was_left_behind(config: LaunchConfig) -> None:
+    state, writer = after(shop(scale=3, launch=config)), replace(AGAIN, name="other")
+    assert len(hosts(after(state, writer))) == 4
+    assert "several copies" in str(after(state, REPLACE, writer).services[2].message)
+    assert len(hosts(after(state, REPLACE, replace(writer, launch=launch(data_volumes=("db:/db:ro",)))))) == 4

@@ -125,7 +125,9 @@ def test_new_volume_gets_the_number_whose_data_was_deleted() -> None:
 
 def test_other_user_of_a_volume_does_not_change_its_number() -> None:
     state = after(numbered_out_of_order(), c.UpdateService(id=1, scale=0))
-    state = after(with_service(state, "backup", launch=DB), c.RemoveService(id=2), c.UpdateService(id=1, scale=3))
+    state = after(with_service(state, "backup", launch=having("db", requested_host_id=1)))
+    assert hosts(state) == [1]
+    state = after(state, c.RemoveService(id=2), c.UpdateService(id=1, scale=3))
     assert numbers(state) == {2: 1, 3: 2, 1: 3}
 
 
