@@ -290,8 +290,10 @@ def _is_at_scale(containers: Sequence[Json], row: Json) -> bool:
 
     A service that is `upgraded` is stable for the API, also while its scale changes.
     """
-    if row.get("scale") is None or row.get("state") not in _RUNNING_STATES or is_global(row):
+    if row.get("scale") is None or row.get("state") not in _RUNNING_STATES:
         return True
+    if is_global(row):  # Without a message, its rules select no host.
+        return bool(containers) or not row.get("transitioningMessage")
     containers = [each for each in containers if not is_sidekick(each)]
     running = sum(each.get("state") == "running" for each in containers)
     if running >= row["scale"]:

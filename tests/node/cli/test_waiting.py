@@ -342,3 +342,10 @@ def test_containers_that_an_upgrade_or_a_rollback_replaces_are_not_watched(
     upgrade = {"inServiceStrategy": {"newAfterIndex": 1, "newUntilIndex": until}}
     row = {"state": "upgrading", "upgrade": upgrade, "instances": [{"createIndex": each} for each in (1, 2, 3)]}
     assert [each["createIndex"] for each in progress_of(GOAL, row).containers] == watched
+
+
+@pytest.mark.parametrize("message", [None, "no host fits"])
+def test_global_service_without_containers_is_done_only_if_it_needs_none(message: str | None) -> None:
+    row = {"state": "active", "transitioning": "no", "transitioningMessage": message, "scale": 1, "instances": ()}
+    launch = {"labels": {"io.rancher.scheduler.global": "true"}}
+    assert progress_of(GOAL, {**row, "launchConfig": launch}).is_done == (message is None)
