@@ -20,7 +20,15 @@ from node.ports import EngineVolume
 from node.runtime.checkpoints import finish, with_checkpoints
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import GLOBAL_SLOT, Copies, find_copies, follows_data, requested_host
+from node.state.resources.volume_copies import (
+    GLOBAL_SLOT,
+    Copies,
+    RecordIndex,
+    find_copies,
+    follows_data,
+    is_separate_copy,
+    requested_host,
+)
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -33,6 +41,7 @@ from node.state.resources.volumes import (
     parent_folders,
     shared_folders,
     untracked_source,
+    writable_sources,
 )
 from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.bounds import MAX_VOLUMES
@@ -41,7 +50,7 @@ from node.state.rules.kept_data import unmounted_data
 from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE
-from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
+from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
@@ -58,6 +67,8 @@ class _Unit(NamedTuple):
     path: str
     """The `stack/service` of the unit; `/` for a stand-alone container."""
     launches: Sequence[LaunchConfig]
+    previous: Sequence[LaunchConfig] = ()
+    """The configs that an upgrade replaces."""
 
     @property
     def is_service(self) -> bool:
@@ -66,12 +77,24 @@ class _Unit(NamedTuple):
     @property
     def sole_host(self) -> int | None:
         """The id of the host that the unit requests, unless it also asks for separate data on each host."""
-        is_per_host = any(each.labels.get(VOLUMES_LABEL) == "per-host" for each in self.launches)
-        return None if is_per_host else requested_host(self.launches)
+        return None if declares_per_host(self.launches) else requested_host(self.launches)
 
     @property
     def follows_data(self) -> bool:
         return follows_data(self.launches)
+
+    @property
+    def is_global(self) -> bool:
+        return self.is_service and not self.follows_data and requested_host(self.launches) is None
+
+
+class _Wanted(NamedTuple):
+    """The volumes and folders that a command mounts in one environment; both maps are by name."""
+
+    units: dict[str, _Unit]
+    """One unit that mounts the data: preferably one that follows it, otherwise a global one."""
+    fixed: dict[str, list[_Unit]]
+    """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
 
 
 class _Copy(NamedTuple):
@@ -95,19 +118,32 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
     shared = shared_folders(call.state.settings)
-    wanted: dict[int, dict[str, _Unit]] = {}
+    wanted: dict[int, _Wanted] = {}
     async for unit in with_checkpoints(unit for each in _commands_in(command) for unit in _units_in(call.state, each)):
         _check_data_is_tracked(unit)
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
+        units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
+        for name in _fixed_data(unit, names):
+            fixed.setdefault(name, []).append(unit)
         for name in names:
-            units = wanted.setdefault(unit.environment_id, {})
-            if name not in units or not units[name].follows_data:
-                units[name] = unit
-    for environment_id, units in wanted.items():
-        for name, host_ids in (await _find_homes(call, environment_id, units, is_privileged=is_privileged)).items():
-            await call.node.replica.submit(c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(host_ids))))
+            units[name] = max(units.get(name, unit), unit, key=lambda each: (each.follows_data, each.is_global))
+    for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
+        for name, found in (await _find_homes(call, environment_id, data, is_privileged=is_privileged)).items():
+            host_ids, for_global = tuple(sorted(found)), data.units[name].is_global
+            await call.node.replica.submit(
+                c.RecordVolumeHomes(name=name, host_ids=host_ids, for_global_service=for_global)
+            )
+
+
+def _fixed_data(unit: _Unit, names: Sequence[str]) -> Set[str]:
+    """Return those `names` that a service begins to use on its requested host, or to write to if it is global."""
+    if unit.follows_data or not unit.is_service or declares_per_host(unit.launches):
+        return set()
+    previous = unit.previous if requested_host(unit.previous) == unit.sole_host else ()
+    used = writable_sources(unit.launches).intersection(names) if unit.is_global else set(names)
+    return used - writable_sources(previous)
 
 
 async def _check_label_removals(call: Call, command: c.AnyCommand) -> None:
@@ -158,20 +194,29 @@ async def _check_requested_host(call: Call, unit: _Unit, names: Sequence[str]) -
     host = call.state.hosts.get(unit.sole_host or 0)
     if not names or host is None or host.environment_id != unit.environment_id:
         return
-    await finish(call.index.precompute(_copies, unit.environment_id))
-    known = call.index.found(_copies, unit.environment_id)
+    known, records = await _known_copies(call, unit.environment_id), RecordIndex()
     async for name in with_checkpoints(names):
-        copies = next(filter(None, map(known.get, (name, *reversed(parent_folders(name))))), dict[int, set[int]]())
-        if not copies.get(host.id) and any(_is_meant(call.state, unit, users) for users in copies.values()):
-            raise _data_is_elsewhere(name, [call.state.hosts[at] for at, users in sorted(copies.items()) if users])
+        if (expected := _expected_hosts(call.state, unit, name, known, records)) and host.id not in expected:
+            raise _data_is_elsewhere(name, [call.state.hosts[each] for each in expected])
 
 
-def _is_meant(state: State, unit: _Unit, users: Set[int]) -> bool:
-    """Whether a unit that requests another host may expect the data of the copy with these `users` (see `Copies`)."""
-    services = [row for each in users if (row := state.services.get(each)) and row.removed is None]
-    if services:
-        return any(follows_data(launches_of(each.launch, each.sidekicks)) for each in services)
-    return bool(users) if unit.is_service else any(users)
+def _expected_hosts(state: State, unit: _Unit, name: str, known: Copies, records: RecordIndex) -> list[int]:
+    """Return the ids of the hosts that a unit may request for the data `name`; empty if any host will do.
+
+    The copies of only global services come last. Stand-alone containers do not expect each other's data.
+    """
+    nearest = next(filter(None, map(known.get, (name, *reversed(parent_folders(name))))), dict[int, set[int]]())
+    ignored = set() if unit.is_service else {0}
+    if not all(is_separate_copy(state, users - ignored) for users in nearest.values()):
+        return sorted(host_id for host_id, users in nearest.items() if users)
+    copies = known.get(name, {})
+    leavers = {each for host_id in copies for each in records.of_host(state.hosts[host_id]).users(name)}
+    return [] if all(copies.values()) and is_separate_copy(state, leavers - ignored) else sorted(copies)
+
+
+async def _known_copies(call: Call, environment_id: int) -> Copies:
+    await finish(call.index.precompute(_copies, environment_id))
+    return call.index.found(_copies, environment_id)
 
 
 def _copies(index: Index, environment_id: int) -> Generator[None, None, Copies]:
@@ -181,7 +226,7 @@ def _copies(index: Index, environment_id: int) -> Generator[None, None, Copies]:
 def _data_is_elsewhere(name: str, homes: Sequence[Host]) -> ApiError:
     return ApiError(
         "Conflict",
-        f"{_title(name)} is on {_names(homes)}, not on the requested host: request the host with its data, or none;"
+        f"{_title(name)} is on {_names(homes)}, where the container would not run: request or allow that host;"
         f" for a separate, empty copy, add the label {VOLUMES_LABEL}=per-host; {MOVE_ADVICE}",
     )
 
@@ -218,24 +263,24 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
             named = {each.name.lower() for each in command.sidekicks}
             unchanged = (each for each in service.sidekicks if each.name.lower() not in named)
             whole = replace(command, sidekicks=(*command.sidekicks, *unchanged))
-            yield _unit_of(state.stacks[service.stack_id], service.name, whole)
+            unit = _unit_of(state.stacks[service.stack_id], service.name, whole)
+            yield unit._replace(previous=launches_of(service.launch, service.sidekicks))
         case c.CreateStack():
             yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):
             yield from (_unit_of(stack, each.name, each) for each in command.services)
 
 
-async def _find_homes(
-    call: Call, environment_id: int, units: Mapping[str, _Unit], *, is_privileged: bool
-) -> dict[str, set[int]]:
-    """Return the host ids to record for each volume or folder that exists without a home. `units` has their users."""
+async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:
+    """Return the host ids to record for each volume or folder that exists without a home."""
+    units, fixed = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
     names = units.keys() - homes.keys()
     unconfirmed = {name for name in units.keys() - names - confirmed if units[name].follows_data}
-    if not (names or unconfirmed):
+    if not (asked := names | unconfirmed | (fixed.keys() - confirmed)):
         return {}
-    replies = await call.node.volumes.find([host for host in hosts if host.up], names | unconfirmed)
+    replies = await call.node.volumes.find([host for host in hosts if host.up], asked)
     silent = silent_hosts(hosts, replies.keys())
     copies: dict[str, list[_Copy]] = {}
     async for host in with_checkpoints(hosts):
@@ -243,7 +288,8 @@ async def _find_homes(
             if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
-    _check_found_on_requested_hosts({name: units[name] for name in sorted(names)}, copies)
+    async for name in with_checkpoints(sorted(asked & fixed.keys())):
+        await _check_runs_where_found(call, name, fixed[name], copies.get(name, ()), silent)
     async for name in with_checkpoints(sorted(unconfirmed)):
         check_none_silent(_allowed(units[name], silent, {}), _title(name))
         _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
@@ -254,15 +300,29 @@ async def _find_homes(
             check_none_silent(_allowed(units[name], silent, homes), _title(name))
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
+    found = (name for name in names & copies.keys() if units[name].is_global)
+    homes |= {name: {each.host.id for each in copies[name]} for name in found}
     return {name: homes[name] for name in ordered if name in homes}
 
 
-def _check_found_on_requested_hosts(units: Mapping[str, _Unit], copies: Mapping[str, Sequence[_Copy]]) -> None:
-    """Raise ApiError if only other hosts than the one that a service requests have its data; both maps are by name."""
-    for name, unit in units.items():
-        found = [each.host for each in copies.get(name, ())]
-        if found and unit.is_service and unit.sole_host not in (None, *(host.id for host in found)):
+async def _check_runs_where_found(
+    call: Call, name: str, units: Sequence[_Unit], copies: Sequence[_Copy], silent: Sequence[Host]
+) -> None:
+    """Raise ApiError if any of `units`, which cannot follow the data `name`, may run on no host with its `copies`.
+
+    Copies whose users the state knows are judged elsewhere. Of the rest, data from outside the cluster comes first,
+    since a global service may have created the others. Without any copy, a global unit needs the `silent` hosts.
+    """
+    users = (await _known_copies(call, units[0].environment_id)).get(name, {})
+    known = [host for host in call.state.hosts.values() if users.get(host.id)]
+    others = [each for each in copies if not users.get(each.host.id)]
+    found = [each.host for each in others if not each.volume.is_own] or [each.host for each in others]
+    async for unit in with_checkpoints(units):
+        candidates = (host for host in (*found, *known) if unit.sole_host in (None, host.id))
+        if found and not any(_allowed(unit, [host], {}) for host in candidates):
             raise _data_is_elsewhere(name, found)
+        if unit.is_global and not copies:
+            check_none_silent(_allowed(unit, silent, {}), _title(name), f"add the label {VOLUMES_LABEL}=per-host")
 
 
 def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
@@ -274,13 +334,16 @@ def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
     return [host for host in silent if host.labels.get(DATA_SEARCH_LABEL) != "optional"]
 
 
-def check_none_silent(silent: Sequence[Host], data: str) -> None:
-    """Raise ApiError if there are any `silent` hosts: ones that have not said whether they have the described data."""
+def check_none_silent(silent: Sequence[Host], data: str, remedy: str = _PIN) -> None:
+    """Raise ApiError if there are any `silent` hosts: ones that have not said whether they have the described data.
+
+    `remedy` tells the user how to start without that data.
+    """
     if silent:
         raise ApiError(
             "Conflict",
             f"no answer from {_names(silent)}, which may have {data}: try again when it is back; to start without any"
-            f" data that is there, {_PIN}, or have an owner run"
+            f" data that is there, {remedy}, or have an owner run"
             f" `node host label {silent[0].name} {DATA_SEARCH_LABEL}=optional`, and remove that label later",
         )
 
@@ -329,12 +392,15 @@ def _check_no_better_copy(
     """Raise ApiError if a unit may start on one of the `candidates` without data that the cluster has not tracked.
 
     Such data was created outside the cluster, or is on none of the hosts `homes`, as after `corral.move=always`.
-    A unit that is pinned to a host, or has separate data on each, has made its choice.
+    A unit that is pinned to a host with a copy, or has separate data on each, has made its choice.
     """
     outside = [each.host for each in copies if not each.volume.is_own or each.host.id not in homes]
     others = [host for host in candidates if all(host is not each for each in outside)]
-    has_chosen = any(pinned_host(each.labels) for each in unit.launches) or has_data_per_host(unit.launches, unit.path)
-    if outside and others and not has_chosen:
+    if not (outside and others) or has_data_per_host(unit.launches, unit.path):
+        return
+    if any(pinned_host(each.labels) for each in unit.launches):
+        _pick_homes(name, unit, [each.host for each in copies], {})
+    else:
         raise ApiError(
             "Conflict",
             f"{_title(name)} has data on {_names(outside)}, but the cluster would also use a copy on {_names(others)},"

@@ -170,6 +170,8 @@ class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_field
 
     name: str
     host_ids: tuple[int, ...]
+    for_global_service: bool = False
+    """Whether to record the copies like those that a global service has left, which attract other services last."""
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

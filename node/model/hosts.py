@@ -158,10 +158,10 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     volume_slots: Annotated[dict[str, int], Since(5)] = {}
     """A name in `volumes` → the number of the replica that owns the data, if its service has data per host.
 
-    It is 0 if only a global service has left the data.
+    It is 0 if only global services have left the data, and -1 if they could not write to it.
     """
     volume_sharers: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
-    """A name in `volumes` → the ids of other services that have left the same copy, except global ones."""
+    """A name in `volumes` → the ids of other services that have left the same copy; 0 for users that are gone."""
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()

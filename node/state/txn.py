@@ -42,6 +42,7 @@ from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
+from node.state.resources.volume_copies import RecordIndex
 from node.state.traffic.selectors import SelectorIndex
 from protocol.ids import NodeId
 
@@ -88,6 +89,8 @@ class Txn:
         self._replaced: list[tuple[str, Any]] = []
         """Changed attributes that are not tables, each with its value before."""
         self._write_limit = inf
+        self.volume_records = RecordIndex()
+        """A cache of the data that was left on hosts; it notices changed rows by itself."""
         self.faults: list[tuple[Any, Exception]] = []
         """(Command, exception) for each handler that raised an unexpected error."""
 

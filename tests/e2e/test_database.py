@@ -325,6 +325,32 @@ def test_visitor_or_agent_does_not_lead_the_database_to_an_empty_copy(cluster: C
     assert database.sql(home, "TABLE rows") == "1"
 
 
+def test_global_database_waits_for_the_host_with_its_data(cluster: Cluster, database: Database) -> None:
+    def deploy(*constraints: str) -> "subprocess.CompletedProcess[str]":
+        placement = {"mode": "global", "placement": {"constraints": constraints}}
+        return database.compose("up -d --wait-timeout 25", db=SERVER | {"deploy": placement})
+
+    def assert_waits(result: "subprocess.CompletedProcess[str]") -> None:
+        assert (result.returncode > 0, "global_data is on h2" in result.stderr) == (True, True), result.stderr
+        assert "global_data" not in cluster.lab.exec("h3", ["docker", "volume", "ls"]).stdout
+
+    deploy("node.hostname==h2").check_returncode()
+    database.wait_ready("h2")
+    database.sql("h2", "CREATE TABLE rows AS SELECT 1")
+    assert_waits(deploy("node.hostname!=h2"))
+    assert database.sql("h2", "TABLE rows") == "1"
+    database.compose("down --yes", db=SERVER).check_returncode()
+    assert_waits(deploy("node.hostname!=h2"))
+    cluster.node("h1", "host", "deactivate", "h2")
+    try:
+        assert_waits(deploy())
+        assert_waits(deploy("node.hostname!=h1"))
+    finally:
+        cluster.node("h1", "host", "activate", "h2")
+    database.wait_ready("h2")
+    assert database.sql("h2", "TABLE rows") == "1"
+
+
 def test_copied_folder_becomes_the_home_by_the_steps_of_the_guide(cluster: Cluster, database: Database) -> None:
     server, lab = SERVER | {"volumes": ["/var/lib/copied:/var/lib/postgresql/data"]}, cluster.lab
     database.compose("up -d --on h2", db=server).check_returncode()

@@ -1703,6 +1703,20 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "global service starts without its copy of a volume",
+        "node.plan.leader.placement.required_data",
+        "usable = frozenset(filter(may_run_on, homes))",
+        "usable = frozenset(hosts)",
+        ("services",),
+    ),
+    Bug(
+        "only the last user is recorded for a copy of a volume",
+        "node.state.resources.volume_copies",
+        "sharers[name] = tuple(sorted(others)[:MAX_SHARERS])",
+        "pass",
+        ("services",),
+    ),
+    Bug(
         "older provider is suspended only in its service",
         "node.state.tables.volume_moves",
         "islice(_suspended_containers(txn, service), SUSPENSION_BATCH)",

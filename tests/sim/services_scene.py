@@ -129,7 +129,7 @@ class ServicesStory:
         chosen = [self._lose_host] if self.kind == "balanced" else [*self.rng.choices(acts, k=ACTS), self._last_act]
         chosen[:0] = [self._upgrade_sidekick] * 2 if self.service.sidekicks and self.kind != "balanced" else []
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
-        chosen += [self._release_without_host] if self.kind == "global" else []
+        chosen += [self._release_without_host, self._exclude_data] if self.kind == "global" else []
         chosen += [self._inherit_volume, self._remove_move_label] if self.kind in ("plain", "kept apart") else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
@@ -692,6 +692,35 @@ class ServicesStory:
         self._require(await run_and_stop() == home, "a container has left the copy of its volume that was in use")
         await self._mount_elsewhere(service, replace(plain, requested_host_id=first))
         self._require(await run_and_stop() == home, "a container on another host has taken the home of a volume")
+        self._ask(c.RemoveService(id=service))
+
+    async def _exclude_data(self) -> None:
+        """A global service waits while its rules exclude the host with its data, although an agent has more copies."""
+        world = self.world
+        self._begin(0, 1000, may_storm=False)
+        await self._until(lambda: all(host.up for host in world.state.hosts.values()), "a host stays down")
+        home, *others = (host.id for host in world.state.hosts.values() if host.state == "active")
+        launch = LaunchConfig(
+            image_uuid=f"docker:{IMAGES[0]}", data_volumes=("log:/log",), labels={GLOBAL_LABEL: "true"}
+        )
+        plain = replace(launch, data_volumes=())
+
+        async def run_and_leave(name: str, config: LaunchConfig) -> int:
+            self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=config, start_on_create=True))
+            made = max(world.state.services)
+            await self._until(lambda: (made, 1) in self._serving(), f"{name} does not run")
+            self._ask(c.UpgradeService(id=made, launch=plain, abandon_data=True, interval_ms=0))
+            await self._until(lambda: world.state.services[made].state == "upgraded", f"{name} is not upgraded")
+            self._ask(c.FinishUpgrade(id=made))
+            await self._until(lambda: world.state.services[made].state == "active", f"{name} is not active")
+            return made
+
+        service = await run_and_leave("log", replace(launch, valid_host_ids=(home,)))
+        self._ask(c.RemoveService(id=await run_and_leave("agent", launch)))
+        self._ask(c.UpgradeService(id=service, launch=replace(launch, valid_host_ids=tuple(others))))
+        await self._wait(20)
+        mounts = (row.launch.data_volumes for row in world.rows() if row.service_id == service)
+        self._require(not any(mounts), "a global service runs on no host with its data")
         self._ask(c.RemoveService(id=service))
 
     async def _mount_elsewhere(self, service: int, launch: LaunchConfig) -> None:

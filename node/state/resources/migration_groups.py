@@ -86,7 +86,10 @@ def _volume_owners(host: Host, rows: Iterable[Container], services: Mapping[int,
         yield from ((name, _owner(row)) for name in (*named, *row.anonymous_volumes.values()))
     live = {each for _, each in recorded_uses(host)} | {each.service_id for each in host.anonymous_volumes}
     live = {each for each in live if each in services and services[each].removed is None}
-    yield from ((name, each if each in live else 0) for name, each in recorded_uses(host) if not is_folder(name))
+    # A global service that has only shared a copy does not hold it on the host.
+    owned, followers = set(host.volumes), {each for each in live if not is_global(services[each].launch.labels)}
+    uses = (use for use in recorded_uses(host) if use in owned or use[1] in followers)
+    yield from ((name, each if each in live else 0) for name, each in uses if not is_folder(name))
     yield from ((each.name, each.service_id) for each in host.anonymous_volumes if each.service_id in live)
 
 
@@ -167,7 +170,7 @@ def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tu
     names = set(group.volumes)
     named = {name: service_id for name, service_id in source.volumes if name in names}
     slots = tuple(each for each in source.anonymous_volumes if each.name in names)
-    numbers = {name: number for name, number in source.volume_slots.items() if name in names and number}
+    numbers = {name: number for name, number in source.volume_slots.items() if name in names and number > 0}
     target = replace(
         target, anonymous_volumes=(*target.anonymous_volumes, *slots), volume_slots=target.volume_slots | numbers
     )

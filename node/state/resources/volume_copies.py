@@ -4,27 +4,119 @@ A global service, or a container with `requestedHostId`, runs on its host wherev
 empty volume for it. The scheduler and the API tell such a copy from a service's data by its users.
 """
 
-from collections.abc import Generator, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Generator, Iterable, Sequence, Set
+from functools import cache, cached_property
 
 from msgspec.structs import replace
 
-from node.model import Container, Host, LaunchConfig, State
-from node.state.resources.volumes import local_data, with_volumes_of
+from node.model import Container, Host, LaunchConfig, Service, SlotVolume, State
+from node.state.resources.inherited_mounts import unit_by_name
+from node.state.resources.slot_volumes import inherits_volume, may_leave_data
+from node.state.resources.volumes import local_data, recorded_uses, with_volumes_of, writable_sources
 from node.state.rules.affinity import is_global
+from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
 """How many containers `find_copies` reads before it yields, so that other tasks can run."""
 GLOBAL_SLOT = 0
 """The number in `Host.volume_slots` of data that only a global service has left; it outlasts that service's row."""
+GLOBAL_READER_SLOT = -1
+"""Replaces GLOBAL_SLOT for a volume that was only mounted read-only, so that it has no service's data."""
 MAX_SHARERS = 16
 """Maximum ids in one entry of `Host.volume_sharers`. The oldest services are kept, so new ones cannot evict them."""
+ANONYMOUS = "an anonymous volume"
+"""The name under which `own_copies` lists all anonymous volumes of a service."""
 
 Copies = dict[str, dict[int, set[int]]]
 """Volume or folder → host id → the ids of the services that use that copy or have left it, including removed ones.
 
-Id 0 stands for stand-alone containers and programs outside the cluster. Global services are left out, so the set is
-empty for a copy that only these have.
+Id 0 stands for stand-alone containers, programs outside the cluster, and services that were removed before the copy
+was last left. The set is empty for a copy that only global services have.
 """
+
+
+class HostRecords:
+    """The data that was left on a host, arranged for lookups."""
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+        self.owners = dict(host.volumes)
+        """Volume or folder → the id of the service that last used it."""
+
+    @cached_property
+    def names_by_user(self) -> dict[int, set[str]]:
+        """Service id → the volumes and folders that it has left, as their owner or a sharer."""
+        found = defaultdict[int, set[str]](set)
+        for name, user in recorded_uses(self.host):
+            found[user].add(name)
+        return found
+
+    @cached_property
+    def anonymous_by_user(self) -> dict[int, list[SlotVolume]]:
+        """Service id → the anonymous volumes that it has left."""
+        found = defaultdict[int, list[SlotVolume]](list)
+        for left in self.host.anonymous_volumes:
+            found[left.service_id].append(left)
+        return found
+
+    def users(self, name: str) -> set[int]:
+        """Return the ids of all services that have left a volume or folder here, including global and removed ones."""
+        return {self.owners[name], *self.host.volume_sharers.get(name, ())} if name in self.owners else set()
+
+
+class RecordIndex:
+    """Caches `HostRecords`, so that a command or plan for many services reads each version of a host only once."""
+
+    def __init__(self) -> None:
+        self._cached: dict[int, HostRecords] = {}
+
+    def of_host(self, host: Host) -> HostRecords:
+        """Return the records of a host."""
+        if host.id not in self._cached or self._cached[host.id].host is not host:
+            self._cached[host.id] = HostRecords(host)
+        return self._cached[host.id]
+
+    def of_environment(self, state: State, environment_id: int) -> list[HostRecords]:
+        """Return the records of each host of an environment on which data was left."""
+        hosts = (host for host in state.hosts.values() if host.volumes or host.anonymous_volumes)
+        return [self.of_host(host) for host in hosts if host.environment_id == environment_id and host.removed is None]
+
+
+def own_copies(
+    service: Service, names: Set[str], rows: Iterable[Container], records: Iterable[HostRecords]
+) -> dict[str, set[int]]:
+    """Map each of the volumes and folders `names`, and ANONYMOUS, to the ids of the hosts where a service has used it.
+
+    `rows` are the service's containers. Data that it has never used is left out.
+    """
+    found, unit = defaultdict[str, set[int]](set), unit_by_name(service.launch, service.sidekicks)
+    for row in rows:
+        anonymous = [ANONYMOUS] if may_leave_data([row], service.launch, service.sidekicks) else []
+        for name in (*(each for each in local_data(row.launch) if each in names), *anonymous):
+            found[name].add(row.host_id or 0)
+    for record in records:
+        if not record.owners.keys().isdisjoint(names):
+            for name in record.names_by_user.get(service.id, set()).intersection(names):
+                found[name].add(record.host.id)
+        slots = record.anonymous_by_user.get(service.id, ())
+        if any(inherits_volume(unit.get(each.sidekick, service.launch), each.path) for each in slots):
+            found[ANONYMOUS].add(record.host.id)
+    return dict(found)
+
+
+def is_separate_copy(state: State, users: Iterable[int]) -> bool:
+    """Whether all `users` of a copy are existing services that are global or request their hosts.
+
+    Such services have separate data under one name on each host. Any other copy may be what a new service expects.
+    """
+    return all(
+        row
+        and row.removed is None
+        and row.state != "removing"
+        and not follows_data(launches_of(row.launch, row.sidekicks))
+        for row in map(state.services.get, users)
+    )
 
 
 def requested_host(launches: Iterable[LaunchConfig]) -> int | None:
@@ -58,35 +150,50 @@ def find_copies(state: State, environment_id: int) -> Generator[None, None, Copi
 
 def left_by(state: State, host: Host, name: str, owner: int) -> set[int]:
     """Return who has left the entry (`name`, `owner`) of `host.volumes`, as a set of ids like those in `Copies`."""
+    if host.volume_slots.get(name) in (GLOBAL_SLOT, GLOBAL_READER_SLOT):
+        return set()
     sharers = set(host.volume_sharers.get(name, ()))
-    by_global = host.volume_slots.get(name) == GLOBAL_SLOT or is_global_service(state, owner)
-    return sharers if by_global else sharers | {owner}
+    return sharers if is_global_service(state, owner) else sharers | {owner}
 
 
 def record_copies(state: State, host: Host, row: Container, names: Sequence[str]) -> Host:
     """Return `host` with the volumes and folders `names` recorded as data of the container `row`.
 
-    No service loses its claim by this: an earlier owner becomes a sharer, and neither a global service nor a
-    stand-alone container replaces an owner.
+    Nobody loses a claim by this: an earlier owner becomes a sharer. If others have left the data, a global service
+    only becomes a sharer, provided that it could write, and a stand-alone container is not recorded.
     """
 
+    @cache
     def exists(service_id: int) -> bool:
         return service_id in state.services and state.services[service_id].removed is None
 
-    wanted, is_everywhere = set(names), _runs_globally(state, row)
-    earlier = {name: left_by(state, host, name, owner) for name, owner in host.volumes if name in wanted}
-    if is_everywhere or row.service_id is None:
-        names = [name for name in names if not earlier.get(name)]
-    slots, sharers = dict(host.volume_slots), dict(host.volume_sharers)
-    for name in names:
-        others = (each for each in earlier.get(name, ()) if each != row.service_id and exists(each))
+    owners, user, is_everywhere = dict(host.volumes), row.service_id or 0, _runs_globally(state, row)
+    slots, sharers, taken = dict(host.volume_slots), dict(host.volume_sharers), list[str]()
+    writable = writable_sources([row.launch]) if is_everywhere else set(names)
+    for name in (each for each in names if each in writable or each not in owners):
+        owner = owners.get(name, user)
+        users = {owner, user or owner, *sharers.get(name, ())}
+        if (user and not is_everywhere) or name not in owners or not left_by(state, host, name, owner):
+            owner = user
+            taken.append(name)
+            if is_everywhere:
+                slots[name] = GLOBAL_SLOT if name in writable else GLOBAL_READER_SLOT
+            elif slots.get(name) in (GLOBAL_SLOT, GLOBAL_READER_SLOT):
+                del slots[name]
+        others = {each if exists(each) else 0 for each in users - {owner}}
         sharers[name] = tuple(sorted(others)[:MAX_SHARERS])
-        if is_everywhere:
-            slots[name] = GLOBAL_SLOT
-        elif slots.get(name) == GLOBAL_SLOT:
-            del slots[name]
     host = replace(host, volume_slots=slots, volume_sharers={name: ids for name, ids in sharers.items() if ids})
-    return with_volumes_of(host, row, names, exists)
+    return with_volumes_of(host, row, taken, exists)
+
+
+def read_globally(state: State, host: Host, rows: Iterable[Container], names: Set[str]) -> set[str]:
+    """Return those `names` that only global readers use or have left on `host`, whose containers are `rows`."""
+    mounted = {name for name, _ in host.volumes}
+    used = {name for name in mounted if host.volume_slots.get(name) != GLOBAL_READER_SLOT}
+    for row in rows:
+        mounted.update(data := local_data(row.launch))
+        used.update(writable_sources([row.launch]) if _runs_globally(state, row) else data)
+    return mounted.intersection(names) - used
 
 
 def inherit_users(state: State, target: Host, source: Host, rows: Iterable[Container], names: Iterable[str]) -> Host:

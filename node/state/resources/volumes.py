@@ -164,6 +164,11 @@ def sources_of(launch: LaunchConfig) -> dict[str, bool]:
     return _sources_in(launch.data_volumes)
 
 
+def writable_sources(launches: Iterable[LaunchConfig]) -> set[str]:
+    """Return the volumes and folders, except system paths, to which any container of a unit may write."""
+    return {name for launch in launches for name, writes in sources_of(launch).items() if writes}
+
+
 def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:
     found: dict[str, bool] = {}
     for name, writes in read_mounts(mounts):
@@ -177,7 +182,7 @@ def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
 
 
 def mount_sources(mounts: Iterable[str]) -> Iterator[str]:
-    """Yield the source of each mount, including system paths. This is several times faster than `read_mounts`."""
+    """Yield the source of each mount, including system paths. Targets and options are not parsed."""
     sources = (each.partition(":")[0] for each in mounts if ":" in each)
     return (_normal(each) if is_folder(each) else each for each in sources)
 
@@ -280,10 +285,13 @@ def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: 
 def with_records(host: Host, volumes: Sequence[tuple[str, int]], exists: Callable[[int], bool]) -> Host:
     """Return `host` with this list of left-behind volumes, cut by `trim_volumes`.
 
-    A shared copy counts for a sharer that `exists`, so it stays when its last owner is removed.
+    A shared copy counts for the existing user with the fewest records, so that no other user can evict it.
     """
-    sharers = host.volume_sharers
-    owners = [next(filter(exists, sharers[name]), owner) if name in sharers else owner for name, owner in volumes]
+    owners = [owner for _, owner in volumes]
+    if len(volumes) > MAX_REMEMBERED and host.volume_sharers:
+        users = [(owner, *host.volume_sharers.get(name, ())) for name, owner in volumes]
+        rank = {each: (not exists(each), count) for each, count in Counter(chain.from_iterable(users)).items()}
+        owners = [min(ids, key=rank.__getitem__) for ids in users]
     return _with_only(host, trim_volumes(volumes, owners, exists))
 
 

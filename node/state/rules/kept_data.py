@@ -21,7 +21,7 @@ from node.state.resources.volumes import (
     may_lose_data,
     mounts_with_targets,
     overlapping_keys,
-    sources_of,
+    writable_sources,
 )
 from node.state.units import launches_of
 
@@ -131,8 +131,7 @@ def write_same_data(one: Service, other: Service) -> bool:
 
 
 def _written_by(service: Service) -> set[str]:
-    launches = launches_of(service.launch, service.sidekicks)
-    return {name for launch in launches for name, writes in sources_of(launch).items() if writes}
+    return writable_sources(launches_of(service.launch, service.sidekicks))
 
 
 def check_rename(stack: Stack, name: str, services: Iterable[Service]) -> None:

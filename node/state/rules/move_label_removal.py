@@ -188,7 +188,9 @@ def _obstacles(
             earlier += ((name, host_id) for host_id in sorted(homes - in_use))
     yield from _other_users(state, new, {name for name, _ in earlier})
     foreign = (
-        (name, at) for name, at in earlier if records[at][name] != new.id or name in state.hosts[at].volume_sharers
+        (name, at)
+        for name, at in earlier
+        if records[at][name] != new.id or any(state.hosts[at].volume_sharers.get(name, ()))
     )
     for name, host in ((name, state.hosts[at].name) for name, at in foreign):
         advice = f"if nobody needs that, remove {new.name}, run `node volume rm {host}:{name}` and deploy again"

@@ -38,6 +38,11 @@ _ADVICE = (
 )
 
 
+def declares_per_host(launches: Sequence[LaunchConfig]) -> bool:
+    """Whether any container of a unit has the label `corral.volumes=per-host`."""
+    return any(each.labels.get(VOLUMES_LABEL) == PER_HOST for each in launches)
+
+
 def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
     """Return whether each container of a service gets a host of its own, with its own copy of the volumes.
 

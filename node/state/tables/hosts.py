@@ -42,6 +42,7 @@ from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
+from node.state.resources.volume_copies import GLOBAL_SLOT
 from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
@@ -392,7 +393,8 @@ def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
     has_home = volumes_with_home(txn, rows[0].environment_id, {name})
     for row in rows:
         if not has_home and not blocking_claim(row, [name], "container"):
-            txn.put(with_records(row, (*row.volumes, (name, 0)), exists))
+            slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
+            txn.put(with_records(msgspec.structs.replace(row, volume_slots=slots), (*row.volumes, (name, 0)), exists))
     return Done("host", rows[0].id)
 
 

@@ -249,8 +249,8 @@ def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool)
         losses += given_up
         for host in recorded:
             txn.put(host)
-        check_requested_host(txn.view(), before, after, rows)
-        losses += mode_change_losses(txn.view(), before, after, rows)
+        check_requested_host(txn.view(), txn.volume_records, before, after, rows)
+        losses += mode_change_losses(txn.view(), txn.volume_records, before, after, rows)
     if losses and not is_confirmed:
         raise RefusedError("InvalidOption", "; ".join(losses), "abandonData")
 

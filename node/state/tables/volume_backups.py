@@ -5,7 +5,7 @@ removes the dead host, so a volume never belongs to two hosts.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -16,7 +16,7 @@ from node.state.host_removal import MAX_NAMED, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
 from node.state.resources.slot_volumes import MAX_PATH
 from node.state.resources.volume_claims import check_unclaimed, restore_targets
-from node.state.resources.volume_copies import inherit_users
+from node.state.resources.volume_copies import inherit_users, read_globally
 from node.state.resources.volumes import (
     MAX_NAME,
     data_on_host,
@@ -26,6 +26,7 @@ from node.state.resources.volumes import (
     shared_folders,
     trim_volumes,
     with_records,
+    without_volumes,
 )
 from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
@@ -244,13 +245,17 @@ def _has_stayed_down(txn: Txn, host: Host | None, since: int) -> bool:
     return txn.feature_level < 5 or (host.since or 0) <= since
 
 
-def _with_volumes(txn: Txn, host: Host, volumes: Iterable[TaskVolume]) -> Host:
+def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
     """Return `host` as the home of `volumes`, so that their containers are scheduled there."""
 
     def exists(service_id: int) -> bool:
         return service_id in txn.table(Service) and txn.table(Service)[service_id].removed is None
 
     known = {each.name for each in data_on_host(txn.view(), host.id)}
+    if txn.feature_level >= 5:
+        rows = txn.allocations.rows_on_host.get(host.id, {}).values()
+        unwritten = read_globally(txn.view(), host, rows, {each.name for each in volumes if not each.path})
+        host, known = without_volumes(host, unwritten), known - unwritten
     new = [each for each in volumes if each.name not in known]
     named = (*host.volumes, *((each.name, each.service_id) for each in new if not each.path))
     slots = host.anonymous_volumes + tuple(

@@ -338,8 +338,9 @@ async def test_requested_host_must_have_the_data_of_a_service(scale: int) -> Non
         assert (await site.create(requestedHostId=host)).status == status
 
 
-async def test_recreated_service_cannot_request_a_host_without_its_data() -> None:
-    site = Site(state=_with_database(c.RemoveService(id=1)))
+@pytest.mark.parametrize("placement", [{}, {"requested_host_id": 1}, {"labels": pinned_to("h1", GLOBAL)}])
+async def test_recreated_service_cannot_request_a_host_without_its_data(placement: dict[str, Any]) -> None:
+    site = Site(state=_with_database(c.RemoveService(id=1), **placement))
     assert "the volume db is on h1" in str((await site.create(requestedHostId="1h3")).body)
 
 
@@ -359,3 +360,54 @@ async def test_folder_that_a_purged_global_service_has_left_is_not_ignored() -> 
     site = Site(state=replace(state, services={}, containers={}))
     site.engines[node_id(3)].folders["/srv/db"] = True
     assert "has data on h3" in str((await site.create(dataVolumes=["/srv/db:/data"])).body)
+    for host, status in (("h2", 409), ("h3", 201)):
+        assert (await site.create(dataVolumes=["/srv/db:/data"], labels=pinned_to(host, {}))).status == status
+
+
+@pytest.mark.parametrize("scale", [0, 1])
+@pytest.mark.parametrize("placement", [{"requested_host_id": 1}, {"labels": pinned_to("h1", GLOBAL)}])
+async def test_neighbour_does_not_hide_the_copy_of_a_removed_service(scale: int, placement: dict[str, Any]) -> None:
+    state = with_service(_with_database(**placement), "backup", launch=having("db", requested_host_id=1), scale=1)
+    site = Site(state=after(state, c.RemoveService(id=1), c.UpdateService(id=2, scale=scale)))
+    assert (await site.create(requestedHostId="1h3")).status == 409
+
+
+@pytest.mark.parametrize("launch", [{}, IN_FOLDER])
+async def test_global_service_waits_for_the_host_with_existing_data(launch: dict[str, Any]) -> None:
+    site = with_folders({3: True}) if launch else Site(3)
+    await site.create(labels=GLOBAL, **launch)
+    assert site.placed_on() == [1, 2, 3]
+    site.replica.apply(c.SetHostState(id=3, state="inactive"))
+    assert site.placed_on() == []
+
+
+@pytest.mark.parametrize(
+    ("holders", "mount", "status"), [((), "db:/d", 409), ((), "db:/d:ro", 201), ((1,), "db:/d", 201)]
+)
+async def test_silent_host_matters_to_a_global_writer_without_data(
+    holders: tuple[int, ...], mount: str, status: int
+) -> None:
+    site = Site(*holders)
+    del site.engines[node_id(3)]
+    assert (await site.create(labels=GLOBAL, dataVolumes=[mount])).status == status
+
+
+async def test_folder_of_a_global_service_does_not_attract_the_users_of_subfolders() -> None:
+    site = with_folders({3: True})
+    await site.create(labels=GLOBAL, **IN_FOLDER)
+    state = with_service(site.replica.state, scale=1, launch=having(f"{FOLDER}/a", labels=pinned_to("h1", {})))
+    assert hosts(after(state)) == [1, 1, 2, 3]
+
+
+@pytest.mark.parametrize("placement", [{"labels": GLOBAL}, {"requested_host_id": 2}])
+async def test_separate_copies_hide_no_existing_data_from_a_requested_host(placement: dict[str, Any]) -> None:
+    site = Site(3, state=_with_database(**placement))
+    site.engines[node_id(1)].named_volumes["db"] = EngineVolume("db", is_own=True)
+    assert [(await site.create(requestedHostId=host)).status for host in ("1h1", "1h3")] == [409, 201]
+
+
+async def test_global_reader_hides_no_existing_data_from_a_global_writer() -> None:
+    reader = replace(having("db", labels=GLOBAL), data_volumes=("db:/db:ro",))
+    site = Site(3, state=after(with_service(with_stack(grown(3)), launch=reader)))
+    site.engines[node_id(1)].named_volumes["db"] = EngineVolume("db", is_own=True)
+    assert [(await site.create(labels=pinned_to(host, GLOBAL))).status for host in ("h1", "h3")] == [409, 201]

@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import ClassVar, Literal, get_args
 
-from node.model import Host, LaunchConfig, State
-from node.plan.leader.placement.filters import Filter, shorten_name
+from node.model import Host, LaunchConfig, Service, State
+from node.plan.leader.placement.filters import Filter, host_filters, shorten_name
 from node.state import Allocations
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
 from node.state.rules.affinity import ON_HOST, RULE_PREFIX, is_global, split_rule
+from node.state.units import launches_of
 
 Kind = Literal["host_label", "container_label", "container"]
 
@@ -112,6 +113,31 @@ def affinity_rules(
         if (rule := _read_rule(label.removeprefix(RULE_PREFIX), split_rule(value, own), state)) is not None:
             (soft if "_soft" in label else hard).append(rule)
     return tuple(hard), tuple(soft)
+
+
+class ServiceRules:
+    """The mandatory rules of a service and its sidekicks, which select the hosts of a global service."""
+
+    def __init__(self, state: State, allocations: Allocations, service: Service) -> None:
+        launches = launches_of(service.launch, service.sidekicks)
+        hard = [rule for each in launches for rule in affinity_rules(state, each.labels, service.id)[0]]
+        self._allocations = allocations
+        self._on_hosts = [*host_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
+        self._on_containers = [rule for rule in hard if isinstance(rule, ContainerAffinity)]
+
+    @property
+    def depend_on_neighbours(self) -> bool:
+        """Whether there is an affinity or anti-affinity rule about other containers."""
+        return bool(self._on_containers)
+
+    def may_stay(self, host: Host) -> bool:
+        """Whether a container that is on `host` may remain there."""
+        return not any(rule.excludes(self._allocations, host) for rule in self._on_hosts)
+
+    def may_start(self, host: Host) -> bool:
+        """Whether `host` may get a new container, if it has room."""
+        is_open = host.state == "active" and host.up and self.may_stay(host)
+        return is_open and not any(rule.excludes(self._allocations, host) for rule in self._on_containers)
 
 
 def needs_neighbours(launches: Iterable[LaunchConfig]) -> bool:

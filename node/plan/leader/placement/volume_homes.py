@@ -15,12 +15,14 @@ from typing import ClassVar
 
 from node.model import Host, LaunchConfig, Service, SlotVolume, State
 from node.plan.leader.placement.filters import Filter, host_filters, shorten_name
+from node.plan.leader.placement.known_copies import KnownCopies
+from node.plan.leader.placement.required_data import RequiredData
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volume_claims import blocking_claim, restore_targets
-from node.state.resources.volume_copies import follows_data, is_global_service, left_by, requested_host
+from node.state.resources.volume_claims import blocking_claim
+from node.state.resources.volume_copies import follows_data, left_by
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -32,6 +34,7 @@ from node.state.resources.volumes import (
     overlapping_keys,
     shared_folders,
     sources_of,
+    writable_sources,
 )
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
@@ -132,6 +135,9 @@ class VolumeHomes:
         self._environment_id = environment_id
         self._shared = shared_folders(state.settings)
         self._slots: dict[int, dict[int, Filter]] = {}
+        self._copies = KnownCopies(state, allocations, environment_id)
+        self.required = RequiredData(state, allocations, self._copies)
+        """The filters for services that are global or request a host."""
 
     def slots_with_data(self, service: Service) -> Mapping[int, Filter]:
         """Map each slot that has left anonymous volumes behind to a filter for the host with those volumes.
@@ -141,7 +147,7 @@ class VolumeHomes:
         if service.id not in self._slots:
             found = self._slots[service.id] = {}
             parts = {"": service.launch, **{each.name: each.launch for each in service.sidekicks}}
-            if not is_global(service.launch.labels) and all(each.requested_host_id is None for each in parts.values()):
+            if not is_global(service.launch.labels):
                 for left, host_id in self._left_in_slots.get(service.id, ()):
                     if left.number and inherits_volume(parts[left.sidekick], left.path):
                         found.setdefault(left.number, HasSlotData(left.path, frozenset({host_id})))
@@ -155,7 +161,8 @@ class VolumeHomes:
     def slots_by_host(self, service: Service) -> Mapping[int, int]:
         """Map the id of each host on which a replica has left the service's per-host data to that replica's number."""
         names = self._names(_launches(service))
-        return {host.id: slot for name in names for host in self._hosts if (slot := host.volume_slots.get(name))}
+        slots = ((host.id, host.volume_slots.get(name, 0)) for name in names for host in self._hosts)
+        return {host_id: slot for host_id, slot in slots if slot > 0}
 
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
@@ -165,11 +172,13 @@ class VolumeHomes:
         If some homes of a volume have no container of the service `service_id`, the unit must go to one of those homes.
         Pass `in_place` to lift that rule for a unit that replaces another unit on the same host. Otherwise the unit
         needs one of the `_best` homes. If each container keeps its own data, the unit avoids the homes instead.
-        A unit that requests a host only waits if its own service has the data elsewhere, as after a rollback.
+        A unit that is global or requests a host has only the filters of `RequiredData`.
         """
-        names = self._names(launches)
-        if (requested := requested_host(launches)) is not None or not names:
-            return tuple(self._own_elsewhere(names, service_id, requested or 0))
+        if not follows_data(launches):
+            service = self._state.services.get(service_id or 0)
+            return () if service is None else self.required.filters(service)
+        if not (names := self._names(launches)):
+            return ()
         spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
@@ -243,37 +252,27 @@ class VolumeHomes:
         """Return a volume's homes.
 
         A new folder goes where one above or below it is written to, or else where one of those is read.
+        The folder of a global service counts only for the same path.
         """
         homes = self._holders((name,))
         if homes or not is_folder(name):
             return homes
-        return self._holders(overlapping_keys(name, writes=True)) or self._holders(overlapping_keys(name, writes=False))
+        near = self._holders(overlapping_keys(name, writes=True)) or self._holders(overlapping_keys(name, writes=False))
+        exact = frozenset(self._copies.writable(name))
+        return (exact & near) or exact or near
 
     def _holders(self, keys: Sequence[str]) -> frozenset[int]:
         in_use = (self._allocations.volumes.get((self._environment_id, key), ()) for key in keys)
         return frozenset[int]().union(*in_use, *(self._left_behind.get(key, ()) for key in keys))
 
-    def _copies(self, name: str) -> dict[int, set[int]]:
-        """Map the id of each host whose copy of a volume is not only a global service's to its users' ids."""
-        found = {host_id: set(ids) for host_id, ids in self._left_behind.get(name, {}).items() if ids}
-        for host_id, service_id in self._allocations.volume_users.get((self._environment_id, name), ()):
-            if not is_global_service(self._state, service_id):
-                found.setdefault(host_id, set()).add(service_id)
-        return found
-
     def _own(self, name: str, service_id: int | None) -> frozenset[int]:
         """Return the hosts on which a service uses a volume, or has left it."""
-        return frozenset(host_id for host_id, users in self._copies(name).items() if service_id in users)
-
-    def _own_elsewhere(self, names: Iterable[str], service_id: int | None, requested: int) -> Iterator[Filter]:
-        """Yield a filter for each volume that a service has, but that is not on the host which it has `requested`."""
-        for name in names:
-            if requested not in self._copies(name) and (own := self._own(name, service_id)):
-                yield _volume_filter(name, own)
+        return frozenset(host_id for host_id, users in self._copies.users(name).items() if service_id in users)
 
     def _best(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return those of the `homes` that are the service's own; otherwise those not only of global services.
 
+        Of the copies of global services, those of removed writers come first, and those of readers last.
         If the service has more copies than replicas, as after it had data per host, those in use come first.
         """
         if len(homes) < 2:
@@ -282,7 +281,8 @@ class VolumeHomes:
         if len(own) > self._replicas(service_id):
             in_use = self._allocations.volume_users.get((self._environment_id, name), ())
             own = own.intersection(host_id for host_id, user in in_use if user == service_id) or own
-        return own or homes.intersection(self._copies(name)) or homes
+        others = (self._copies.users, self._copies.unclaimed, self._copies.writable)
+        return own or next(filter(None, (homes.intersection(find(name)) for find in others)), homes)
 
     def _replicas(self, service_id: int | None) -> int:
         return 1 if service_id is None else max(1, self._state.services[service_id].scale)
@@ -295,10 +295,10 @@ class VolumeHomes:
         Any copy will do if the service has a replica for each of its own. So does any of the copies that another
         service keeps on each host, unless the unit writes and a copy was left behind, perhaps by its predecessor.
         """
-        written = {name for each in launches for name, writes in sources_of(each).items() if writes}
+        written = writable_sources(launches)
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
             uses_all = self._own(name, service_id) and len(best[name]) <= self._replicas(service_id)
-            may_return = name in written and name in self._left_behind
+            may_return = name in written and (name in self._left_behind or self._copies.unclaimed(name))
             if uses_all or (not may_return and self._is_kept_per_host(name)):
                 continue
             hosts = frozenset(
@@ -312,7 +312,7 @@ class VolumeHomes:
     def _is_kept_per_host(self, name: str) -> bool:
         """Whether only global services have a volume, or a service has a copy of it for each replica."""
         followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
-        return not self._copies(name) or any(self._spreads(_launches(each), each.id) for each in followers)
+        return not self._copies.users(name) or any(self._spreads(_launches(each), each.id) for each in followers)
 
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the best homes without a container of the service.
@@ -327,7 +327,7 @@ class VolumeHomes:
         users = self._users.get(name, ())[:MAX_LINKED]
         in_use = (self._allocations.volumes_of_service.get((each.id, name), ()) for each in users)
         left = (host_id for host_id, ids in leavers.items() if ids)
-        return vacant.intersection(chain(left, *in_use)) or vacant
+        return vacant.intersection(chain(left, *in_use)) or vacant & self._copies.writable(name) or vacant
 
     def _linked(self, names: Iterable[str]) -> Iterable[Service]:
         """Return the services with these volumes, then those with their other volumes, and so on."""
@@ -364,9 +364,8 @@ class VolumeHomes:
                 if (ids := left_by(self._state, host, name, owner)) or not is_folder(name):
                     for key in folder_keys(name, writes=True) if is_folder(name) else (name,):
                         found.setdefault(key, {})[host.id] = ids
-        members = {host.id for host in self._hosts}
-        for name, host_id in restore_targets(self._state.volume_tasks.values(), self._environment_id):
-            if host_id in members:
+        for name, targets in self._copies.restores.items():
+            for host_id in targets:
                 found.setdefault(name, {}).setdefault(host_id, {0})
         return found
 

@@ -1,13 +1,12 @@
 """Global services: one container on each host that the service's rules allow, whatever its scale."""
 
 from node.commands import SetContainerDesired
-from node.model import Container, Host, Service
+from node.model import Container, Service
 from node.plan.leader.builder import PlanBuilder
-from node.plan.leader.placement.filters import Filter, host_filters
-from node.plan.leader.placement.rules import ContainerAffinity, HostLabels, affinity_rules
+from node.plan.leader.placement.rules import ServiceRules
 from node.plan.leader.services.steps import removal
+from node.state.resources.volumes import has_local_data
 from node.state.tables.drains import is_past_drain_deadline
-from node.state.units import launches_of
 
 
 def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:
@@ -24,11 +23,7 @@ def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]
     keeps its container but gets no new one. The same holds for a host that fails a container affinity rule, since the
     other containers come and go.
     """
-    host_rules, container_rules = _rules_of(plan, service)
-
-    def is_allowed(host: Host, rules: list[Filter]) -> bool:
-        return all(rule.excludes(plan.allocations, host) is None for rule in rules)
-
+    rules = ServiceRules(plan.state, plan.allocations, service)
     counting, hosts = list[Container](), set[int]()
     for row in rows:
         host = None if row.host_id is None else plan.state.hosts[row.host_id]
@@ -37,7 +32,7 @@ def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]
         if plan.is_lost(row) or is_past_drain_deadline(host):
             _end_upgrade(plan, service, row)
             continue
-        if row.desired != "removed" and not is_allowed(host, host_rules):
+        if row.desired != "removed" and not rules.may_stay(host) and not _has_no_successor(plan, service, row):
             plan.emit(removal(row, f"the rules of {service.name} exclude {host.name}"))
             continue
         if row.desired != "removed" and host.id in hosts and service.upgrade is None:
@@ -47,22 +42,22 @@ def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]
         if row.desired != "removed":
             hosts.add(host.id)
     for host in plan.scheduler.members(service.environment_id):
-        if host.state == "active" and host.up and is_allowed(host, host_rules + container_rules):
+        if rules.may_start(host):
             hosts.add(host.id)
     return len(hosts), counting
 
 
 def depends_on_neighbours(plan: PlanBuilder, service: Service) -> bool:
     """Whether the service has a mandatory affinity or anti-affinity rule about other containers."""
-    return bool(_rules_of(plan, service)[1])
+    return ServiceRules(plan.state, plan.allocations, service).depend_on_neighbours
 
 
-def _rules_of(plan: PlanBuilder, service: Service) -> tuple[list[Filter], list[Filter]]:
-    """Return what a service and its sidekicks demand of a host, and of the containers there."""
-    launches = launches_of(service.launch, service.sidekicks)
-    hard = [rule for each in launches for rule in affinity_rules(plan.state, each.labels, service.id)[0]]
-    host_rules = [*host_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
-    return host_rules, [rule for rule in hard if isinstance(rule, ContainerAffinity)]
+def _has_no_successor(plan: PlanBuilder, service: Service, row: Container) -> bool:
+    """Whether a unit with data keeps serving, because the rules of an upgrade exclude all hosts with that data."""
+    if service.upgrade is None or not any(map(has_local_data, plan.allocations.unit_of(row))):
+        return False
+    is_old = not service.upgrade.made(row.create_index)
+    return is_old and plan.scheduler.volumes(service.environment_id).required.is_out_of_reach(service)
 
 
 def _end_upgrade(plan: PlanBuilder, service: Service, row: Container) -> None:

@@ -247,6 +247,10 @@ def _complete(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Steps[R
         if problem is None:
             set_status(plan, service, service.state, _progress(plan, service, slots))
             return "change"
+        required = plan.scheduler.volumes(service.environment_id).required
+        if service.state == "upgrading" and required.filters(service):
+            set_status(plan, service, service.state, problem, is_stuck=True)
+            return "room"
     # A container that has no place had none before: all others are replaced.
     set_status(plan, service, "active" if service.state == "rolling-back" else "upgraded", problem)
     return "change" if problem is None else "room"

@@ -6,11 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import LaunchConfig
+from node.model import LaunchConfig, State
 from node.state import apply
 from node.state.protection import is_harmless
+from node.state.resources.migration_groups import migration_groups_on
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, with_records
-from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
+from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, pinned_to
 from tests.fakes.states import admit, done, launch, with_service
 from tests.node.plan.leader.placement.test_volume_homes import (
     AGAIN,
@@ -25,9 +26,24 @@ from tests.node.plan.leader.placement.test_volume_homes import (
     written,
 )
 from tests.node.plan.leader.services.test_lifecycle import NOW, live, shop
+from tests.node.plan.leader.services.test_moving import without_h1
 
 GLOBAL = {GLOBAL_LABEL: "true"}
 DOWN, UP = c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=1)
+ON_LABEL = GLOBAL | {HOST_LABEL: "db=yes"}
+
+
+def hosts_of(state: State, service_id: int) -> list[int]:
+    return sorted(row.host_id or 0 for row in live(state) if row.service_id == service_id and row.desired == "running")
+
+
+def label(host_id: int, value: str = "yes") -> c.UpdateHost:
+    return c.UpdateHost(id=host_id, labels={"db": value})
+
+
+def global_on_h1(config: LaunchConfig) -> State:
+    state = after(shop(launch=replace(config, labels=ON_LABEL)), label(1))
+    return state if config.data_volumes else written(state)
 
 
 def visitor(config: LaunchConfig, host_id: int, **more: Any) -> c.CreateContainer:
@@ -44,7 +60,9 @@ def test_service_waits_for_its_own_copy_whoever_has_mounted_that_name(config: La
             state = after(state, visitor(config, host_id))
             state = after(state, c.SetContainerDesired(id=max(state.containers), desired="removed", why=""))
         else:
-            place: Any = {"labels": GLOBAL} if kind == "global" else {"requested_host_id": host_id}
+            place: Any = (
+                {"labels": GLOBAL} if kind == "global" else {"requested_host_id": host_id, "labels": PER_HOST.labels}
+            )
             state = after(with_service(state, f"on{host_id}", launch=replace(config, **place)))
             state = after(state, c.RemoveService(id=max(state.services)))
     state = after(state, CLOSE, UP)
@@ -79,10 +97,13 @@ def test_replicas_that_share_a_volume_do_not_spread_to_the_copies_of_a_global_se
     assert hosts(state) == [1, 1, 1, 1, 2, 3]
 
 
-def test_rollback_to_a_requested_host_does_not_start_without_the_data() -> None:
-    state = done(shop(scale=1, launch=replace(DB, requested_host_id=1)), CLOSE)
-    state = after(state, c.UpgradeService(id=1, launch=DB), OPEN, c.RollBackUpgrade(id=1), REPLACE)
-    assert (hosts(state), "without the volume db" in str(state.services[1].message)) == ([], True)
+@pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
+def test_rollback_to_a_requested_host_does_not_start_without_the_data(config: LaunchConfig) -> None:
+    state = done(shop(scale=1, launch=replace(config, requested_host_id=1)), CLOSE)
+    state = after(state, c.UpgradeService(id=1, launch=config))
+    state = after(state if config.data_volumes else written(state), OPEN, visitor(config, 1))
+    state = after(state, c.RollBackUpgrade(id=1), REPLACE)
+    assert (hosts_of(state, 1), "is on h2" in str(state.services[1].message)) == ([], True)
 
 
 def test_service_with_data_per_host_does_not_take_the_record_of_another() -> None:
@@ -163,3 +184,129 @@ def test_new_writer_gets_any_of_the_copies_per_host_only_if_none_was_left_behind
     assert len(hosts(after(state, writer))) == 4
     assert "several copies" in str(after(state, REPLACE, writer).services[2].message)
     assert len(hosts(after(state, REPLACE, replace(writer, launch=launch(data_volumes=("db:/db:ro",)))))) == 4
+
+
+@pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
+def test_global_service_waits_until_one_of_its_hosts_has_its_data(config: LaunchConfig) -> None:
+    state = after(global_on_h1(config), label(1, "no"), label(3))
+    assert (hosts(state), state.services[1].is_stuck) == ([], True)
+    assert hosts(after(state, label(1))) == [1, 3]
+    upgrade = c.UpgradeService(id=1, launch=replace(config, labels=ON_LABEL, command=("new",)))
+    assert after(state, upgrade).services[1].state == "upgrading"
+    disposable = replace(config, labels=ON_LABEL | {"corral.move": "always"})
+    state = after(state, replace(upgrade, launch=disposable), c.FinishUpgrade(id=1))
+    assert hosts(after(state, replace(upgrade, abandon_data=True), c.FinishUpgrade(id=1))) == [3]
+
+
+@pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
+def test_global_service_keeps_serving_if_an_upgrade_excludes_its_data(config: LaunchConfig) -> None:
+    state = after(global_on_h1(config), c.UpgradeService(id=1, launch=replace(config, labels=pinned_to("h3", GLOBAL))))
+    assert (hosts_of(state, 1), "is on h1" in str(state.services[1].message)) == ([1], True)
+    assert live(after(state, c.RollBackUpgrade(id=1))) == live(state)
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("other", [GLOBAL, PER_HOST.labels])
+@pytest.mark.parametrize("leaves_first", [False, True])
+def test_global_service_does_not_take_the_copy_of_another_for_its_own(
+    config: LaunchConfig, other: dict[str, str], leaves_first: bool
+) -> None:
+    state = with_service(global_on_h1(config), "agent", launch=replace(config, labels=other), scale=3)
+    steps: list[c.SingleCommand] = [label(1, "no"), c.RemoveService(id=2)]
+    assert hosts(after(state, *(steps if leaves_first else reversed(steps)), label(3))) == []
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("before", [{}, pinned_to("h1", GLOBAL)])
+def test_new_global_service_waits_for_a_host_with_the_data(config: LaunchConfig, before: dict[str, str]) -> None:
+    state = after(shop(scale=1, launch=replace(config, labels=before)), c.RemoveService(id=1), CLOSE)
+    waiting = after(state, replace(AGAIN, launch=replace(config, labels=GLOBAL)))
+    assert (hosts(waiting), hosts(after(waiting, OPEN))) == ([], [1, 2, 3])
+    reader = launch(labels=GLOBAL, data_volumes=(f"{config.data_volumes[0]}:ro",))
+    for exempt in (reader, replace(config, labels=GLOBAL | PER_HOST.labels)):
+        assert hosts(after(state, replace(AGAIN, launch=exempt))) == [2, 3]
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+def test_renamed_global_service_does_not_start_on_other_hosts(config: LaunchConfig) -> None:
+    other = replace(AGAIN, name="other", launch=replace(config, labels=pinned_to("h3", GLOBAL)))
+    assert hosts(after(global_on_h1(config), other)) == [1]
+
+
+def test_global_service_starts_on_the_hosts_with_its_data_first() -> None:
+    state = after(shop(scale=0), visitor(DB, 2, ports=("80:80",)), visitor(PG, 3))
+    both = launch(data_volumes=(*DB.data_volumes, *PG.data_volumes), labels=GLOBAL)
+    assert hosts_of(after(with_service(state, "both", launch=both)), 2) == [1, 2, 3]
+    assert not hosts_of(after(with_service(state, "db", launch=replace(DB, labels=GLOBAL, ports=("80:80",)))), 2)
+
+
+def test_global_service_fails_over_to_a_new_host_only_without_data() -> None:
+    def fail_over(state: State) -> list[int]:
+        return hosts(without_h1(done(without_h1(state), label(2))))
+
+    assert fail_over(global_on_h1(DB)) == [1]
+    state = after(shop(launch=launch(labels=ON_LABEL)), label(1))
+    seen = c.Observation(container_id=1, seen=replace(state.containers[1].seen, has_unwritten_volumes=True))
+    assert fail_over(done(state, c.ReportContainers(node=state.hosts[1].node, observations=(seen,)))) == [1, 2]
+
+
+def test_requested_host_is_checked_when_the_first_container_is_placed() -> None:
+    state = after(shop(scale=0, launch=replace(DB, requested_host_id=2)), visitor(DB, 1), UP)
+    assert (hosts(state), "db is on h1" in str(state.services[1].message)) == ([1], True)
+
+
+def test_predecessor_does_not_keep_a_service_from_giving_up_its_earlier_copy() -> None:
+    state = after(shop(scale=1, launch=DB), c.RemoveService(id=1), AGAIN)
+    for config in (replace(DB, labels={"corral.move": "always"}, valid_host_ids=(2,)), DB):
+        state = after(
+            state, c.UpgradeService(id=2, launch=config, interval_ms=0, abandon_data=True), c.FinishUpgrade(id=2)
+        )
+    assert hosts(state) == [2]
+
+
+def test_global_service_that_has_shared_a_copy_does_not_keep_it_from_moving() -> None:
+    state = with_service(after(shop(scale=1, launch=DB), DOWN), "agent", launch=replace(DB, labels=ON_LABEL))
+    state = after(state, label(1), label(1, "no"))
+    assert [each.service_ids for each in migration_groups_on(state.hosts[1], (), state.services)] == [(1,)]
+
+
+def test_replica_does_not_leave_its_anonymous_volume_for_a_requested_host() -> None:
+    state = after(written(written(after(shop(scale=2))), 2, {"/var/lib/pg": "b" * 64}), DOWN)
+    state = after(state, c.UpgradeService(id=1, launch=launch(requested_host_id=1)), replace(UP, scale=2))
+    assert (hosts(state).count(1) < 2, "its data in" in str(state.services[1].message)) == (True, True)
+
+
+@pytest.mark.parametrize("flooder", [1, 2])
+def test_neither_user_of_a_shared_copy_can_evict_it(flooder: int) -> None:
+    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1)
+    host = after(state, DOWN, replace(DOWN, id=2)).hosts[1]
+    flood = [(f"v{number}", flooder) for number in range(MAX_REMEMBERED)]
+    assert ("db", 2) in with_records(host, (*host.volumes, *flood), {1, 2}.__contains__).volumes
+
+
+@pytest.mark.parametrize("removed", [(), (2,), (1,), (1, 2), (2, 1)])
+@pytest.mark.parametrize("mode", ["global", "rule", "requested"])
+def test_global_reader_does_not_hide_where_a_global_service_has_written(removed: tuple[int, ...], mode: str) -> None:
+    state = with_service(global_on_h1(DB), "agent", launch=launch(labels=GLOBAL, data_volumes=("db:/db:ro",)))
+    state = after(state, *(c.RemoveService(id=each) for each in removed))
+    for host_id, expected in ((2, []), (1, [1])):
+        labels = pinned_to(f"h{host_id}", GLOBAL if mode == "global" else {})
+        config = replace(DB, requested_host_id=host_id) if mode == "requested" else replace(DB, labels=labels)
+        assert hosts_of(after(state, replace(AGAIN, name="new", launch=config)), 3) == expected
+
+
+def test_service_goes_to_the_folder_that_a_global_service_has_left() -> None:
+    state = after(global_on_h1(PG), c.RemoveService(id=1), CLOSE, replace(AGAIN, launch=PG))
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+
+
+def test_global_reader_does_not_begin_to_write_to_its_empty_copy() -> None:
+    reader = launch(labels=pinned_to("h2", GLOBAL), data_volumes=("db:/db:ro",))
+    state = with_service(after(shop(scale=1, launch=DB), DOWN), "agent", launch=reader)
+    state = after(state, c.UpgradeService(id=2, launch=replace(reader, data_volumes=("db:/db",))))
+    assert [row.launch.data_volumes for row in live(state)] == [reader.data_volumes]
+
+
+def test_recreated_global_service_returns_to_its_host_despite_a_visitor_elsewhere() -> None:
+    state = after(global_on_h1(DB), visitor(DB, 2), c.RemoveService(id=1))
+    assert hosts_of(after(state, replace(AGAIN, launch=replace(DB, labels=ON_LABEL))), 2) == [1]

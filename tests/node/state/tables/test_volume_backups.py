@@ -28,7 +28,7 @@ from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
 from node.plan.leader.builder import finish
 from node.state.resources.volumes import data_on_host
-from node.state.rules.affinity import HOST_LABEL, ON_HOST, ON_LABEL, pinned_to
+from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, ON_HOST, ON_LABEL, pinned_to
 from node.state.rules.backups import effective_settings, own_settings
 from node.state.secrets import keys_of
 from node.state.tables.volume_backups import MAX_OPEN
@@ -424,3 +424,14 @@ def test_a_backup_that_has_begun_does_not_stand_in_for_a_later_request() -> None
     report(replica, "running")
     assert replica.apply(task(uuid="after further writes")) == replica.apply(task(uuid="once more")) != first
     assert [row.finished for row in replica.state.volume_tasks.values()] == [None, None]
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_restore_over_the_empty_copy_of_a_global_reader_makes_it_the_home(has_left: bool) -> None:
+    replica, reader = with_database(), launch(data_volumes=("old:/old:ro",), labels={GLOBAL_LABEL: "true"})
+    state = settled(with_service(replica.state, "agent", launch=reader))
+    replica.restore(settled(done(state, c.RemoveService(id=2) if has_left else c.DeactivateService(id=2))))
+    replica.apply(rescue(dead_host_id=0, volumes=(TaskVolume(title="old", name="old", snapshot="a" * 64),)))
+    report(replica, "done")
+    host = replica.state.hosts[2]
+    assert (host.volumes, host.volume_slots) == ((("old", 0),), {})

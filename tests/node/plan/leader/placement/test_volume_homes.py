@@ -132,7 +132,7 @@ def test_other_user_of_a_volume_does_not_change_its_number() -> None:
 
 
 def test_service_returns_to_its_own_copy_of_a_volume() -> None:
-    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=having("db", requested_host_id=2))
+    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=replace(PER_HOST, requested_host_id=2))
     assert hosts(after(state, CLOSE, REPLACE)) == [2]
 
 
