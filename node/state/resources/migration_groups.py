@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from node.model import Container, Host, RefusedError, Service, VolumeOptions
 from node.state.jobs import is_finished_job, is_job, outlives_host
 from node.state.resources.slot_volumes import record_left_volumes
+from node.state.resources.volume_copies import GLOBAL_READER_SLOT
 from node.state.resources.volumes import (
     MAX_REMEMBERED,
     MOVE_LABEL,
@@ -171,6 +172,8 @@ def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tu
     named = {name: service_id for name, service_id in source.volumes if name in names}
     slots = tuple(each for each in source.anonymous_volumes if each.name in names)
     numbers = {name: number for name, number in source.volume_slots.items() if name in names and number > 0}
+    if not group.rows:  # A copy that was only read stays marked as such.
+        numbers |= {name: GLOBAL_READER_SLOT for name in named if source.volume_slots.get(name) == GLOBAL_READER_SLOT}
     target = replace(
         target, anonymous_volumes=(*target.anonymous_volumes, *slots), volume_slots=target.volume_slots | numbers
     )

@@ -40,6 +40,20 @@ class KnownCopies:
                 found.setdefault(host_id, set()).add(service_id)
         return found
 
+    def candidates(self, name: str) -> set[int]:
+        """Return the hosts whose copy may have the data that a new service expects.
+
+        The copies of removed global writers count, unless an existing service follows the data, and so has chosen.
+        Those of existing global writers count only if there are no others.
+        """
+        copies = self.users(name)
+        services = filter(None, map(self._state.services.get, set[int]().union(*copies.values())))
+        if any(
+            each.removed is None and each.state != "removing" and not self.is_separate([each.id]) for each in services
+        ):
+            return set(copies)
+        return self.unclaimed(name).union(copies) or self.writable(name)
+
     def is_separate(self, users: Iterable[int]) -> bool:
         """Return `is_separate_copy` for the ids of a copy's users."""
         return all(map(self._keeps_separate_data, users))

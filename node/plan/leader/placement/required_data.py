@@ -106,9 +106,9 @@ class RequiredData:
         own = self._own_copies(service, names, rows)
         yield from (need(NeedsOwnData, name, own[name]) for name in sorted(own) if not staying or name != ANONYMOUS)
         for name in () if declares_per_host(launches) else sorted(names - own.keys()):
-            if groups := self._expected_hosts(name, requested):
-                chosen = (homes for homes in groups if any(map(is_allowed, homes)))
-                yield need(NeedsExistingData, name, next(chosen, groups[0]))
+            groups = self._expected_hosts(name, requested)
+            allowed = [homes for homes in groups if any(map(is_allowed, homes))]
+            yield from (need(NeedsExistingData, name, homes) for homes in allowed or groups[:1])
 
     def _own_copies(self, service: Service, names: Set[str], rows: Iterable[Container]) -> dict[str, set[int]]:
         """Return the service's `own_copies`, except those that only global readers have had."""
@@ -126,14 +126,14 @@ class RequiredData:
     def _expected_hosts(self, name: str, requested: int | None) -> list[set[int]]:
         """Return the hosts with copies that a service may expect of data which it has not used yet, in groups.
 
-        The service needs the first group that its rules allow. The separate copies of existing services count only if
-        there are no others. A service with a `requested` host ignores those of services that also request theirs.
+        The service needs a host of each group that its rules allow, and at least one. The separate copies of existing
+        services count only if there are no others. With a `requested` host, only those of global services count then.
         """
         copies = self._copies.users(name)
         if requested in copies:
             return []
         followed = {host_id for host_id, users in copies.items() if not self._copies.is_separate(users)}
-        groups = [followed, self._copies.unclaimed(name)]
+        groups = [followed, self._copies.unclaimed(name) - followed]
         if not any(groups):
             groups = [set(copies) if requested is None else set(), self._copies.writable(name).difference(copies)]
         return [each for each in groups if each]

@@ -255,8 +255,10 @@ class VolumeHomes:
         The folder of a global service counts only for the same path.
         """
         homes = self._holders((name,))
-        if homes or not is_folder(name):
+        if not is_folder(name):
             return homes
+        if homes:
+            return homes | self._copies.unclaimed(name)
         near = self._holders(overlapping_keys(name, writes=True)) or self._holders(overlapping_keys(name, writes=False))
         exact = frozenset(self._copies.writable(name))
         return (exact & near) or exact or near
@@ -270,9 +272,8 @@ class VolumeHomes:
         return frozenset(host_id for host_id, users in self._copies.users(name).items() if service_id in users)
 
     def _best(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
-        """Return those of the `homes` that are the service's own; otherwise those not only of global services.
+        """Return those of the `homes` that are the service's own; otherwise its `KnownCopies.candidates`.
 
-        Of the copies of global services, those of removed writers come first, and those of readers last.
         If the service has more copies than replicas, as after it had data per host, those in use come first.
         """
         if len(homes) < 2:
@@ -281,8 +282,7 @@ class VolumeHomes:
         if len(own) > self._replicas(service_id):
             in_use = self._allocations.volume_users.get((self._environment_id, name), ())
             own = own.intersection(host_id for host_id, user in in_use if user == service_id) or own
-        others = (self._copies.users, self._copies.unclaimed, self._copies.writable)
-        return own or next(filter(None, (homes.intersection(find(name)) for find in others)), homes)
+        return own or homes & self._copies.candidates(name) or homes
 
     def _replicas(self, service_id: int | None) -> int:
         return 1 if service_id is None else max(1, self._state.services[service_id].scale)

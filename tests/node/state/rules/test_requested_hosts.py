@@ -9,7 +9,7 @@ from node import commands as c
 from node.model import LaunchConfig, State
 from node.state import apply
 from node.state.protection import is_harmless
-from node.state.resources.migration_groups import migration_groups_on
+from node.state.resources.migration_groups import after_move, migration_groups_on
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, with_records
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, pinned_to
 from tests.fakes.states import admit, done, launch, with_service
@@ -75,11 +75,15 @@ def test_requested_host_becomes_the_home_at_level_4() -> None:
 
 
 @pytest.mark.parametrize("config", [DB, PG])
-def test_copies_of_a_global_service_attract_nobody_even_after_its_row_is_purged(config: LaunchConfig) -> None:
-    state = with_service(after(shop(scale=1, launch=config)), "agent", launch=replace(config, labels=GLOBAL))
+@pytest.mark.parametrize(("access", "placed"), [("ro", [1]), ("rw", [])])
+def test_copies_of_a_global_service_attract_nobody_even_after_its_row_is_purged(
+    config: LaunchConfig, access: str, placed: list[int]
+) -> None:
+    agent = launch(labels=GLOBAL, data_volumes=(f"{config.data_volumes[0]}:{access}",))
+    state = with_service(after(shop(scale=1, launch=config)), "agent", launch=agent)
     state = replace(after(state, c.RemoveService(id=1), c.RemoveService(id=2)), services={}, containers={})
     state = after(state, CLOSE, replace(AGAIN, launch=config))
-    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], placed)
 
 
 @pytest.mark.parametrize(
@@ -310,3 +314,18 @@ def test_global_reader_does_not_begin_to_write_to_its_empty_copy() -> None:
 def test_recreated_global_service_returns_to_its_host_despite_a_visitor_elsewhere() -> None:
     state = after(global_on_h1(DB), visitor(DB, 2), c.RemoveService(id=1))
     assert hosts_of(after(state, replace(AGAIN, launch=replace(DB, labels=ON_LABEL))), 2) == [1]
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("labels", [{}, GLOBAL])
+def test_successor_of_a_global_service_does_not_prefer_the_copy_of_a_visitor(
+    config: LaunchConfig, labels: dict[str, str]
+) -> None:
+    state = after(global_on_h1(config), visitor(config, 2), c.RemoveService(id=1), CLOSE)
+    assert not hosts_of(after(state, replace(AGAIN, launch=replace(config, labels=labels))), 2)
+
+
+def test_moved_copy_of_a_global_reader_is_still_not_data() -> None:
+    state = after(global_on_h1(launch(data_volumes=("db:/db:ro",))), c.RemoveService(id=1))
+    [group] = migration_groups_on(state.hosts[1], (), state.services)
+    assert after_move(state.hosts[1], state.hosts[2], group, NOW)[1].volume_slots == {"db": -1}
