@@ -14,6 +14,8 @@ from scripts.lablib.errors import LabError
 
 SWITCH = "switch"
 SWITCH_ADDRESS = "10.99.0.1"
+SWITCH_MAC = "02:63:6f:72:01:00"
+"""Fixed, since a bridge otherwise takes that of a port, and hosts' ARP entries go stale when that port is removed."""
 PREFIX_LENGTH = 24
 MACHINE_ADDRESS = "10.99.0.254"
 """This machine's own address in a lab that it is connected to."""

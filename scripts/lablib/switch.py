@@ -41,7 +41,7 @@ def set_up_switch(space: Space) -> None:
     space.script(
         "mount -t tmpfs -o mode=755,size=16m tmpfs /run\n"
         "ip link set lo up\n"
-        "ip link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n"
+        f"ip link add br0 address {names.SWITCH_MAC} type bridge stp_state 0 forward_delay 0 mcast_snooping 0\n"
         f"ip address add {names.SWITCH_ADDRESS}/{names.PREFIX_LENGTH} dev br0\n"
         "ip link set br0 up\n"
         "ip route add unreachable default\n"

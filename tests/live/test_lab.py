@@ -247,6 +247,12 @@ def test_kill_says_no_goodbye_to_peers(lab: Lab, tmp_path: Path) -> None:
     lab.start("h2")
 
 
+def test_switch_does_not_borrow_the_hardware_address_of_a_cable(lab: Lab) -> None:
+    links = json.loads(lab.switch_space().script("ip -json link"))
+    addresses = {each["ifname"]: each.get("address") for each in links}
+    assert addresses.pop("br0") not in addresses.values()
+
+
 def test_cut_outlives_a_power_loss(lab: Lab) -> None:
     lab.cut("h2")
     lab.kill("h2")
