@@ -1712,7 +1712,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "only the last user is recorded for a copy of a volume",
         "node.state.resources.volume_copies",
-        "sharers[name] = tuple(sorted(others)[:MAX_SHARERS])",
+        "sharers[name] = tuple(sorted(users - {owner}))",
         "pass",
         ("services",),
     ),

@@ -19,6 +19,7 @@ from node.state.resources.ports import HostPorts
 from node.state.resources.volumes import folder_keys, local_folders, local_volumes
 from node.state.rules.affinity import is_global
 
+K = TypeVar("K")
 T = TypeVar("T")
 
 
@@ -72,6 +73,8 @@ class Allocations:
 
         Containers with the label of a global service are not counted.
         """
+        self.volume_uses: dict[int, dict[tuple[str, int], int]] = {}
+        """Host id → (volume or writable folder, service id or 0) → number of containers."""
         for container in containers:
             self.add(container)
 
@@ -165,6 +168,8 @@ class Allocations:
         names, folders = local_volumes(launch), {} if is_global(launch.labels) else local_folders(launch)
         for key in (*names, *(key for path, writes in folders.items() for key in folder_keys(path, writes=writes))):
             _count_on_host(self.volumes, (container.environment_id, key), host_id, change)
+        for name in (*names, *(path for path, writes in local_folders(launch).items() if writes)):
+            _count_on_host(self.volume_uses, host_id, (name, container.service_id or 0), change)
         if container.service_id is None or not is_global(launch.labels):
             user = (host_id, container.service_id or 0)
             for name in (*names, *(path for path, writes in folders.items() if writes)):
@@ -259,7 +264,7 @@ class Allocations:
         return {row.number for row in self.by_service.get(service_id, {}).values() if row.number is not None}
 
 
-def _count_on_host(counts: dict[tuple[int, str], dict[T, int]], key: tuple[int, str], place: T, by: int) -> None:
+def _count_on_host(counts: dict[K, dict[T, int]], key: K, place: T, by: int) -> None:
     """Change a count; places and keys without any are left out."""
     places = counts.setdefault(key, {})
     places[place] = places.get(place, 0) + by

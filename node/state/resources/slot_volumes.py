@@ -10,7 +10,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, Sidekick, SlotVolume
-from node.state.resources.volumes import MAX_NAME, anonymous_data, may_lose_data, trim_volumes
+from node.state.resources.volumes import MAX_NAME, MAX_REMEMBERED, anonymous_data, may_lose_data, trim_volumes
 from node.state.rules.affinity import is_global
 
 MAX_ANONYMOUS = 16
@@ -57,26 +57,27 @@ def inherit_slot_volumes(
     The volumes come from the host's record and from `predecessors`, the containers that `row` replaces.
     """
     slot = row.service_id, number, row.sidekick
-    left = [each for each in host.anonymous_volumes if _slot_of(each) == slot]
+    left = [each for each in host.anonymous_volumes if each.number == number and _slot_of(each) == slot]
     found = {each.path: each.name for each in left}
     for old in sorted(predecessors, key=lambda each: each.id):
         if (old.host_id, old.sidekick) == (host.id, row.sidekick):
             found |= anonymous_data(old)
     taken = limit_anonymous_volumes({path: name for path, name in found.items() if inherits_volume(row.launch, path)})
-    others = tuple(each for each in host.anonymous_volumes if each not in left or each.path not in taken)
+    others = tuple(
+        each
+        for each in host.anonymous_volumes
+        if each.number != number or each.path not in taken or _slot_of(each) != slot
+    )
     return replace(host, anonymous_volumes=others), replace(row, anonymous_volumes=taken)
 
 
-def record_left_volumes(
-    host: Host, row: Container, number: int, others: Iterable[Container], exists: Callable[[int], bool]
-) -> Host:
-    """Return `host` with the anonymous volumes of the removed container `row` recorded for slot `number`.
+def left_volumes(row: Container, number: int, others: Iterable[Container]) -> tuple[SlotVolume, ...]:
+    """Return the anonymous volumes that the removed container `row` leaves in slot `number`.
 
-    Volumes that a container in `others` still uses are skipped. `exists` tells whether a service id still exists: if
-    the host's list is full, the volumes of removed services are forgotten first.
+    Volumes that a container in `others` still uses are skipped.
     """
     held = {name for other in others for name in other.anonymous_volumes.values()}
-    left = tuple(
+    return tuple(
         SlotVolume(
             name=name,
             path=path,
@@ -88,8 +89,23 @@ def record_left_volumes(
         for path, name in anonymous_data(row).items()
         if name not in held
     )
-    volumes = (*host.anonymous_volumes, *left)
-    return replace(host, anonymous_volumes=trim_volumes(volumes, [each.service_id for each in volumes], exists))
+
+
+def with_slot_volumes(
+    host: Host, left: tuple[SlotVolume, ...], exists: Callable[[int], bool], feature_level: int
+) -> Host:
+    """Return `host` with the anonymous volumes `left` added to its records.
+
+    `exists` tells whether a service id still exists. A long list loses the volumes of removed services, which no
+    container can get again; below feature level 5, it is cut by `trim_volumes`.
+    """
+    volumes = host.anonymous_volumes + left
+    owners = [each.service_id for each in volumes]
+    if feature_level < 5:
+        volumes = trim_volumes(volumes, owners, exists)
+    elif len(volumes) > MAX_REMEMBERED and (gone := {each for each in set(owners) if not exists(each)}):
+        volumes = tuple(each for each in volumes if each.service_id not in gone)
+    return replace(host, anonymous_volumes=volumes)
 
 
 def _slot_of(left: SlotVolume) -> tuple[int, int, str]:

@@ -5,15 +5,15 @@ empty volume for it. The scheduler and the API tell such a copy from a service's
 """
 
 from collections import defaultdict
-from collections.abc import Generator, Iterable, Sequence, Set
-from functools import cache, cached_property
+from collections.abc import Generator, Iterable, Mapping, Sequence, Set
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, Service, SlotVolume, State
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.slot_volumes import inherits_volume, may_leave_data
-from node.state.resources.volumes import local_data, recorded_uses, with_volumes_of, writable_sources
+from node.state.resources.volumes import local_data, recorded_uses, service_exists, with_volumes_of, writable_sources
 from node.state.rules.affinity import is_global
 from node.state.units import launches_of
 
@@ -23,8 +23,6 @@ GLOBAL_SLOT = 0
 """The number in `Host.volume_slots` of data that only a global service has left; it outlasts that service's row."""
 GLOBAL_READER_SLOT = -1
 """Replaces GLOBAL_SLOT for a volume that was only mounted read-only, so that it has no service's data."""
-MAX_SHARERS = 16
-"""Maximum ids in one entry of `Host.volume_sharers`. The oldest services are kept, so new ones cannot evict them."""
 ANONYMOUS = "an anonymous volume"
 """The name under which `own_copies` lists all anonymous volumes of a service."""
 
@@ -162,11 +160,6 @@ def record_copies(state: State, host: Host, row: Container, names: Sequence[str]
     Nobody loses a claim by this: an earlier owner becomes a sharer. If others have left the data, a global service
     only becomes a sharer, provided that it could write, and a stand-alone container is not recorded.
     """
-
-    @cache
-    def exists(service_id: int) -> bool:
-        return service_id in state.services and state.services[service_id].removed is None
-
     owners, user, is_everywhere = dict(host.volumes), row.service_id or 0, _runs_globally(state, row)
     slots, sharers, taken = dict(host.volume_slots), dict(host.volume_sharers), list[str]()
     writable = writable_sources([row.launch]) if is_everywhere else set(names)
@@ -180,10 +173,17 @@ def record_copies(state: State, host: Host, row: Container, names: Sequence[str]
                 slots[name] = GLOBAL_SLOT if name in writable else GLOBAL_READER_SLOT
             elif slots.get(name) in (GLOBAL_SLOT, GLOBAL_READER_SLOT):
                 del slots[name]
-        others = {each if exists(each) else 0 for each in users - {owner}}
-        sharers[name] = tuple(sorted(others)[:MAX_SHARERS])
-    host = replace(host, volume_slots=slots, volume_sharers={name: ids for name, ids in sharers.items() if ids})
-    return with_volumes_of(host, row, taken, exists)
+        sharers[name] = tuple(sorted(users - {owner}))
+    host = replace(host, volume_slots=slots, volume_sharers=_without_removed(state, sharers))
+    return with_volumes_of(state, host, row, taken)
+
+
+def _without_removed(state: State, sharers: Mapping[str, tuple[int, ...]]) -> dict[str, tuple[int, ...]]:
+    """Return `sharers` without empty entries, and with one 0 in place of the ids of removed services."""
+    gone = {each for each in set[int]().union(*sharers.values()) if each and not service_exists(state, each)}
+    return {
+        name: ids if gone.isdisjoint(ids) else tuple(sorted({0, *ids} - gone)) for name, ids in sharers.items() if ids
+    }
 
 
 def read_globally(state: State, host: Host, rows: Iterable[Container], names: Set[str]) -> set[str]:
@@ -208,7 +208,7 @@ def inherit_users(state: State, target: Host, source: Host, rows: Iterable[Conta
         for name in users.keys() & local_data(row.launch):
             users[name].add(row.service_id or 0)
     others = {name: sorted(users[name] - {owner}) for name, owner in target.volumes if name in users}
-    sharers = {name: tuple(ids[:MAX_SHARERS]) for name, ids in others.items() if ids}
+    sharers = {name: tuple(ids) for name, ids in others.items() if ids}
     return replace(target, volume_sharers=target.volume_sharers | sharers)
 
 

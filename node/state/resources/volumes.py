@@ -8,7 +8,7 @@ import posixpath
 import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import chain
 from typing import Literal, TypeVar
 
@@ -29,7 +29,7 @@ NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "gluste
 MAX_TRACKED_MOUNTS = 64
 """Maximum volumes, and maximum folders, of one container that the scheduler tracks."""
 MAX_REMEMBERED = 512
-"""Maximum entries in each of a host's lists of left-behind volumes."""
+"""Maximum outdated volumes of a host; below feature level 5, also of each list of left-behind volumes."""
 MAX_NAME = 255
 """The longest volume name that Docker accepts."""
 MAX_DEPTH = 12
@@ -81,7 +81,7 @@ def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
         if kind == "folder" and is_within(name, shared):
             continue
         services, containers = users.setdefault((kind, name, path), (set(), set()))
-        if service_id in state.services and state.services[service_id].removed is None:
+        if service_exists(state, service_id):
             services.add(service_id)
         if container_id:
             containers.add(container_id)
@@ -101,7 +101,7 @@ def _uses_on(state: State, host: Host) -> Iterator[tuple[DataKind, str, str, int
     for name, service_id in recorded_uses(host):
         yield _kind_of(name), name, "", service_id, 0
     for left in host.anonymous_volumes:
-        if left.service_id in state.services and state.services[left.service_id].removed is None:
+        if service_exists(state, left.service_id):
             yield "anonymous", left.name, left.path, left.service_id, 0
     for row in state.containers.values():
         if row.host_id == host.id and row.removed is None:
@@ -273,34 +273,34 @@ def parent_folders(path: str) -> list[str]:
     return ["/".join(parts[:end]) for end in range(2, min(len(parts), MAX_DEPTH + 2))]
 
 
-def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: Callable[[int], bool]) -> Host:
+def service_exists(state: State, service_id: int) -> bool:
+    """Whether an id is that of a service which has not been removed."""
+    return service_id in state.services and state.services[service_id].removed is None
+
+
+def with_volumes_of(state: State, host: Host, row: Container, names: Collection[str]) -> Host:
     """Return `host` with the volumes and folders `names` recorded as data of the service of the container `row`.
 
-    The record outlasts the container. `exists` tells whether a service id still exists; see `trim_volumes`.
+    The record outlasts the container.
     """
-    volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
-    return with_records(host, volumes, exists)
+    taken = set(names)
+    others = (each for each in host.volumes if each[0] not in taken)
+    return with_records(state, host, (*others, *((name, row.service_id or 0) for name in names)))
 
 
-def with_records(host: Host, volumes: Sequence[tuple[str, int]], exists: Callable[[int], bool]) -> Host:
-    """Return `host` with this list of left-behind volumes, cut by `trim_volumes`.
-
-    A shared copy counts for the existing user with the fewest records, so that no other user can evict it.
-    """
-    owners = [owner for _, owner in volumes]
-    if len(volumes) > MAX_REMEMBERED and host.volume_sharers:
-        users = [(owner, *host.volume_sharers.get(name, ())) for name, owner in volumes]
-        rank = {each: (not exists(each), count) for each, count in Counter(chain.from_iterable(users)).items()}
-        owners = [min(ids, key=rank.__getitem__) for ids in users]
-    return _with_only(host, trim_volumes(volumes, owners, exists))
+def with_records(state: State, host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
+    """Return `host` with this list of left-behind volumes, which `trim_volumes` cuts only below feature level 5."""
+    if state.feature_level < 5:
+        volumes = trim_volumes(volumes, [owner for _, owner in volumes], partial(service_exists, state))
+    return _with_only(host, volumes)
 
 
 def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
     """Cut a host's list of left-behind volumes (oldest first) to MAX_REMEMBERED entries, keeping the order.
 
     `service_ids[i]` owns `volumes[i]`, and `exists` tells whether a service id still exists. The oldest volumes of
-    removed services are dropped first, then those of the service with the most volumes. A service that leaves many
-    volumes therefore cannot evict the only record of another.
+    removed services are dropped first, then those of the service with the most volumes. This is the rule of
+    feature level 4.
     """
     if len(volumes) <= MAX_REMEMBERED:
         return tuple(volumes)

@@ -18,6 +18,7 @@ from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.volume_claims import restore_targets
 from node.state.resources.volume_copies import record_copies
+from node.state.resources.volume_limits import check_room
 from node.state.resources.volumes import (
     MAX_NAME,
     MOVE_LABEL,
@@ -130,6 +131,8 @@ def plan_label_removal(
         return [], [*losses, f"{warning}, since that is on {where}, and {obstacle}, or confirm this"]
     if len(in_use) > 1:
         losses.append(f"{warning}, if a replica no longer fits on its host: confirm this")
+    for host_id in sorted(in_use):
+        check_room(state, allocations, state.hosts[host_id], data.trackable, new.id)
     homes = [record_copies(state, state.hosts[each], data.rows[0], sorted(data.trackable)) for each in sorted(in_use)]
     earlier = list(_without_earlier_copies((state.hosts[each] for each in records if each not in in_use), data))
     if earlier:

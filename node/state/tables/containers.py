@@ -8,6 +8,7 @@ sidekicks, the helper containers that run beside it.
 """
 
 from collections.abc import Collection, Iterable
+from functools import partial
 from typing import Literal
 
 import msgspec
@@ -44,15 +45,17 @@ from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import capacity_of, reserved_by, reserved_on
 from node.state.resources.slot_volumes import (
     inherit_slot_volumes,
+    left_volumes,
     limit_anonymous_volumes,
     may_leave_data,
-    record_left_volumes,
     slot_number,
+    with_slot_volumes,
 )
 from node.state.resources.volume_copies import record_copies
 from node.state.resources.volumes import (
     allows_overlap,
     local_data,
+    service_exists,
     why_old_stops_first,
     with_volumes_of,
     without_volumes,
@@ -599,25 +602,18 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     """Record on its host the volumes that a removed container leaves behind."""
     if row.removed is None or row.host_id is None:
         return
-
-    def exists(service_id: int) -> bool:
-        found = txn.table(Service).get(service_id)
-        return found is not None and found.removed is None
-
     if names := local_data(row.launch):
         host = txn.table(Host)[row.host_id]
         if txn.feature_level >= 5:
             txn.put(with_slot_of(txn.view(), record_copies(txn.view(), host, row, names), row))
         else:
-            txn.put(with_volumes_of(host, row, names, exists))
+            txn.put(with_volumes_of(txn.view(), host, row, names))
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
-        txn.put(
-            record_left_volumes(
-                txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists
-            )
-        )
+        left = left_volumes(row, slot_number(service.launch, row.number), others)
+        exists = partial(service_exists, txn.view())
+        txn.put(with_slot_volumes(txn.table(Host)[row.host_id], left, exists, txn.feature_level))
 
 
 def _forget_other_copies(txn: Txn, row: Container) -> None:

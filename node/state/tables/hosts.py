@@ -33,7 +33,6 @@ from node.model import (
     Host,
     JoinToken,
     RefusedError,
-    Service,
 )
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
@@ -43,6 +42,7 @@ from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_copies import GLOBAL_SLOT
+from node.state.resources.volume_limits import check_room
 from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
@@ -385,16 +385,13 @@ def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
     name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
     if not 0 < len(name) <= MAX_NAME or len({row.environment_id for row in rows}) != 1:
         raise RefusedError("InvalidOption", "expected a volume or folder, and hosts of one environment")
-
-    def exists(service_id: int) -> bool:
-        found = txn.table(Service).get(service_id)
-        return found is not None and found.removed is None
-
     has_home = volumes_with_home(txn, rows[0].environment_id, {name})
     for row in rows:
         if not has_home and not blocking_claim(row, [name], "container"):
+            check_room(txn.view(), txn.allocations, row, [name])
             slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
-            txn.put(with_records(msgspec.structs.replace(row, volume_slots=slots), (*row.volumes, (name, 0)), exists))
+            home = msgspec.structs.replace(row, volume_slots=slots)
+            txn.put(with_records(txn.view(), home, (*row.volumes, (name, 0))))
     return Done("host", rows[0].id)
 
 

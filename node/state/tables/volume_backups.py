@@ -6,6 +6,7 @@ removes the dead host, so a volume never belongs to two hosts.
 
 import re
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -14,17 +15,18 @@ from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
-from node.state.resources.slot_volumes import MAX_PATH
+from node.state.resources.slot_volumes import MAX_PATH, with_slot_volumes
 from node.state.resources.volume_claims import check_unclaimed, restore_targets
 from node.state.resources.volume_copies import inherit_users, read_globally
+from node.state.resources.volume_limits import check_room
 from node.state.resources.volumes import (
     MAX_NAME,
     data_on_host,
     is_folder,
     is_within,
     read_mounts,
+    service_exists,
     shared_folders,
-    trim_volumes,
     with_records,
     without_volumes,
 )
@@ -119,6 +121,8 @@ def _check_volumes(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     for each in command.volumes:
         _check_volume(txn, command, each)
         check_unclaimed(claimant, [each.name], "restore" if command.operation == "restore" else "backup")
+    if command.operation == "restore":
+        check_room(txn.view(), txn.allocations, host, (each.name for each in command.volumes if not each.path))
 
 
 def _check_home(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
@@ -247,10 +251,7 @@ def _has_stayed_down(txn: Txn, host: Host | None, since: int) -> bool:
 
 def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
     """Return `host` as the home of `volumes`, so that their containers are scheduled there."""
-
-    def exists(service_id: int) -> bool:
-        return service_id in txn.table(Service) and txn.table(Service)[service_id].removed is None
-
+    exists = partial(service_exists, txn.view())
     known = {each.name for each in data_on_host(txn.view(), host.id)}
     if txn.feature_level >= 5:
         rows = txn.allocations.rows_on_host.get(host.id, {}).values()
@@ -258,7 +259,7 @@ def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
         host, known = without_volumes(host, unwritten), known - unwritten
     new = [each for each in volumes if each.name not in known]
     named = (*host.volumes, *((each.name, each.service_id) for each in new if not each.path))
-    slots = host.anonymous_volumes + tuple(
+    slots = tuple(
         SlotVolume(
             name=each.name,
             path=each.path,
@@ -270,5 +271,4 @@ def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
         for each in new
         if each.path and exists(each.service_id)
     )
-    host = with_records(host, named, exists)
-    return replace(host, anonymous_volumes=trim_volumes(slots, [each.service_id for each in slots], exists))
+    return with_slot_volumes(with_records(txn.view(), host, named), slots, exists, txn.feature_level)

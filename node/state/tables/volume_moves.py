@@ -26,6 +26,7 @@ from node.state.resources.migration_groups import (
 )
 from node.state.resources.volume_claims import check_unclaimed
 from node.state.resources.volume_copies import inherit_users
+from node.state.resources.volume_limits import check_room
 from node.state.rules.disposable_providers import suspended_providers, with_suspended_labels
 from node.state.rules.single_writer import with_slot_of
 from node.state.tables.hosts import host_by_node, live_host
@@ -53,7 +54,8 @@ def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...
     if group is None:
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
     check_movable(group, services, txn.settings)
-    check_target(source, target, group, rows.get(target.id, {}).values())
+    check_target(source, target, group, rows.get(target.id, {}).values(), txn.feature_level)
+    check_room(txn.view(), txn.allocations, target, volumes)
     if txn.feature_level < 5:
         _check_no_task_at_level_4(txn, source, target, volumes)
     return group
@@ -166,7 +168,7 @@ def _hand_over(txn: Txn, source: Host, target: Host, group: MigrationGroup) -> H
     for row in group.rows:
         txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
         source = with_slot_of(txn.view(), source, row)
-    emptied, target = after_move(source, target, group, txn.at)
+    emptied, target = after_move(source, target, group, txn.at, txn.feature_level)
     txn.put(inherit_users(txn.view(), target, source, group.rows, group.volumes))
     return emptied
 

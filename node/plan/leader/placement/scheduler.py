@@ -9,6 +9,7 @@ service; a replacement inherits it. A *refusal* is an `Unschedulable` result.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property
 from itertools import chain, count
 
 import msgspec
@@ -29,6 +30,7 @@ from node.plan.leader.placement.filters import (
 from node.plan.leader.placement.ranking import HostScore, Ranking
 from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
 from node.plan.leader.placement.volume_homes import NotMoving, VolumeHomes
+from node.plan.leader.placement.volume_limits import VolumeLimits
 from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, Subnet, parse_subnet
@@ -83,6 +85,7 @@ class Scheduler:
         filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id), has_pods=has_pods))
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         filters += self.volumes(environment_id).without_old_copies(launches)
+        filters += tuple(self._volume_limits.filters(launches, service_id))
         soft += self.volumes(environment_id).preferences(launches)
         soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
@@ -126,6 +129,10 @@ class Scheduler:
             own = (row for row in self._state.services.values() if row.environment_id == environment_id)
             self._service_ports[environment_id] = ServicePorts(own).by_environment[environment_id]
         return self._service_ports[environment_id]
+
+    @cached_property
+    def _volume_limits(self) -> VolumeLimits:
+        return VolumeLimits(self._state)
 
     def volumes(self, environment_id: int) -> VolumeHomes:
         """Return where the volumes of an environment are."""

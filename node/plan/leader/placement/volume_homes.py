@@ -148,7 +148,7 @@ class VolumeHomes:
             found = self._slots[service.id] = {}
             parts = {"": service.launch, **{each.name: each.launch for each in service.sidekicks}}
             if not is_global(service.launch.labels):
-                for left, host_id in self._left_in_slots.get(service.id, ()):
+                for left, host_id in self._left_in_slots(service.id):
                     if left.number and inherits_volume(parts[left.sidekick], left.path):
                         found.setdefault(left.number, HasSlotData(left.path, frozenset({host_id})))
         return self._slots[service.id]
@@ -369,14 +369,11 @@ class VolumeHomes:
                 found.setdefault(name, {}).setdefault(host_id, {0})
         return found
 
-    @cached_property
-    def _left_in_slots(self) -> dict[int, list[tuple[SlotVolume, int]]]:
-        """Service → its anonymous volumes without a container, each with its host; the latest first."""
-        found: dict[int, list[tuple[SlotVolume, int]]] = {}
-        everywhere = ((left, host.id) for host in self._hosts for left in host.anonymous_volumes)
-        for left, host_id in sorted(everywhere, key=lambda each: (-each[0].left_at, each[0].number)):
-            found.setdefault(left.service_id, []).append((left, host_id))
-        return found
+    def _left_in_slots(self, service_id: int) -> list[tuple[SlotVolume, int]]:
+        """Return a service's anonymous volumes without a container, each with its host's id; the latest first."""
+        records = (each for each in self._copies.records if each.host.anonymous_volumes)
+        found = ((left, each.host.id) for each in records for left in each.anonymous_by_user.get(service_id, ()))
+        return sorted(found, key=lambda each: (-each[0].left_at, each[0].number))
 
     @cached_property
     def _stack_volumes(self) -> dict[int, list[str]]:

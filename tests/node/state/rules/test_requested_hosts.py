@@ -10,7 +10,7 @@ from node.model import LaunchConfig, State
 from node.state import apply
 from node.state.protection import is_harmless
 from node.state.resources.migration_groups import after_move, migration_groups_on
-from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, with_records
+from node.state.resources.volumes import data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, pinned_to
 from tests.fakes.states import admit, done, launch, with_service
 from tests.node.plan.leader.placement.test_volume_homes import (
@@ -147,13 +147,6 @@ def test_upgrade_cannot_request_a_host_without_the_data(
     done(replace(state, feature_level=4), upgrade(2))
 
 
-def test_shared_copy_is_remembered_after_its_last_owner_is_removed() -> None:
-    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1)
-    host = after(state, DOWN, c.RemoveService(id=2)).hosts[1]
-    flood = [(f"v{number}", 0) for number in range(MAX_REMEMBERED)]
-    assert ("db", 2) in with_records(host, (*host.volumes, *flood), {1}.__contains__).volumes
-
-
 def test_sharers_are_bookkeeping_that_survives_a_readmission() -> None:
     before = after(with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1))
     state = after(before, DOWN, replace(DOWN, id=2))
@@ -278,14 +271,6 @@ def test_replica_does_not_leave_its_anonymous_volume_for_a_requested_host() -> N
     state = after(written(written(after(shop(scale=2))), 2, {"/var/lib/pg": "b" * 64}), DOWN)
     state = after(state, c.UpgradeService(id=1, launch=launch(requested_host_id=1)), replace(UP, scale=2))
     assert (hosts(state).count(1) < 2, "its data in" in str(state.services[1].message)) == (True, True)
-
-
-@pytest.mark.parametrize("flooder", [1, 2])
-def test_neither_user_of_a_shared_copy_can_evict_it(flooder: int) -> None:
-    state = with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1)
-    host = after(state, DOWN, replace(DOWN, id=2)).hosts[1]
-    flood = [(f"v{number}", flooder) for number in range(MAX_REMEMBERED)]
-    assert ("db", 2) in with_records(host, (*host.volumes, *flood), {1, 2}.__contains__).volumes
 
 
 @pytest.mark.parametrize("removed", [(), (2,), (1,), (1, 2), (2, 1)])
