@@ -293,7 +293,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     async for name in with_checkpoints(sorted(unconfirmed)):
         check_none_silent(_allowed(units[name], silent, {}), _title(name))
         _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
-    # What only one host has comes first, since it can decide between the copies of the unit's other data.
+    # What only one host has comes first, since it can decide between the copies of data that the unit only reads.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
         if name not in confirmed:
@@ -311,7 +311,7 @@ async def _check_runs_where_found(
     """Raise ApiError if any of `units`, which cannot follow the data `name`, may run on no host with its `copies`.
 
     Copies whose users the state knows are judged elsewhere. Of the rest, data from outside the cluster comes first,
-    since a global service may have created the others. Without any copy, a global unit needs the `silent` hosts.
+    since a global service may have created the others. A global unit also needs the `silent` hosts.
     """
     users = (await _known_copies(call, units[0].environment_id)).get(name, {})
     known = [host for host in call.state.hosts.values() if users.get(host.id)]
@@ -321,7 +321,7 @@ async def _check_runs_where_found(
         candidates = (host for host in (*found, *known) if unit.sole_host in (None, host.id))
         if found and not any(_allowed(unit, [host], {}) for host in candidates):
             raise _data_is_elsewhere(name, found)
-        if unit.is_global and not copies:
+        if unit.is_global:
             check_none_silent(_allowed(unit, silent, {}), _title(name), f"add the label {VOLUMES_LABEL}=per-host")
 
 
@@ -441,11 +441,13 @@ def _pick_homes(name: str, unit: _Unit, found: Sequence[Host], homes: Mapping[st
             f" choose that host, as with `node compose up --on {found[0].name}`, or copy the data; to start empty,"
             f" {start_empty}",
         )
-    if len(allowed) > 1 and not has_data_per_host(unit.launches, unit.path):
+    # The unit's other data does not choose for a writer, since it may be on the host with an outdated copy.
+    choices = _allowed(unit, found, {}) if name in writable_sources(unit.launches) else allowed
+    if len(choices) > 1 and not has_data_per_host(unit.launches, unit.path):
         advice = f"remove the wrong copies with `docker volume rm {name}`, or {_PIN}"
         if is_folder(name):
             advice = f"{_PIN}; add `:ro` if it is only read; list it in the setting {SHARED_SETTING} if hosts share it"
-        raise ApiError("Conflict", f"{_title(name)} exists on several hosts ({_names(allowed)}): {advice}")
+        raise ApiError("Conflict", f"{_title(name)} exists on several hosts ({_names(choices)}): {advice}")
     return {host.id for host in allowed}
 
 

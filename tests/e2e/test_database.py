@@ -351,6 +351,30 @@ def test_global_database_waits_for_the_host_with_its_data(cluster: Cluster, data
     assert database.sql("h2", "TABLE rows") == "1"
 
 
+def test_successor_of_a_stopped_database_does_not_start_on_a_stray_copy(cluster: Cluster, database: Database) -> None:
+    old = SERVER | {"deploy": {"mode": "global", "placement": {"constraints": ["node.hostname==h2"]}}}
+    database.compose("up -d", db=old).check_returncode()
+    database.wait_ready("h2")
+    database.sql("h2", "CREATE TABLE rows AS SELECT 1")
+    cluster.node("h1", "service", "stop", "successor/db")
+    visitor = ("--host", "h3", "--label", "corral.volumes=per-host", "-v", "successor_data:/data")
+    cluster.node("h1", "run", "--rm", *visitor, "postgres:17-alpine", "true")
+    undecided = database.compose("up -d --wait-timeout 20 new", db=old, new=SERVER)
+    assert (database.servers(), "several copies" in undecided.stderr) == ([], True), undecided.stderr
+    database.compose("down --yes", db=old, new=SERVER).check_returncode()
+
+    everywhere = SERVER | {"deploy": {"mode": "global"}}
+    cluster.lab.cut("h2")
+    try:
+        eventually(lambda: "reconnecting" in cluster.node("h1", "host", "ls"), "h2 is down")
+        assert "no answer from h2" in database.compose("up -d", db=everywhere).stderr
+    finally:
+        cluster.lab.heal()
+    eventually(lambda: database.compose("up -d --on h2", db=SERVER).returncode == 0, "h2 answers again", step=2)
+    database.wait_ready("h2")
+    assert database.sql("h2", "TABLE rows") == "1"
+
+
 def test_copied_folder_becomes_the_home_by_the_steps_of_the_guide(cluster: Cluster, database: Database) -> None:
     server, lab = SERVER | {"volumes": ["/var/lib/copied:/var/lib/postgresql/data"]}, cluster.lab
     database.compose("up -d --on h2", db=server).check_returncode()

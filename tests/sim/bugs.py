@@ -1710,6 +1710,27 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "global reader's empty copy of a volume counts as data",
+        "node.state.resources.volume_copies",
+        "GLOBAL_SLOT if name in writable else GLOBAL_READER_SLOT",
+        "GLOBAL_SLOT",
+        ("services",),
+    ),
+    Bug(
+        "new global service does not wait for an inactive host with a copy of a volume",
+        "node.plan.leader.placement.required_data",
+        "yield need(NeedsEveryCopy, name, unavailable)",
+        "pass",
+        ("services",),
+    ),
+    Bug(
+        "full host forgets its oldest copy of a volume",
+        "node.state.resources.volumes",
+        "if state.feature_level < 5:",
+        "if True:",
+        ("services",),
+    ),
+    Bug(
         "only the last user is recorded for a copy of a volume",
         "node.state.resources.volume_copies",
         "sharers[name] = tuple(sorted(users - {owner}))",

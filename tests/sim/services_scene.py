@@ -21,6 +21,7 @@ from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
+from node.state.resources.volumes import MAX_REMEMBERED
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done
@@ -721,6 +722,25 @@ class ServicesStory:
         await self._wait(20)
         mounts = (row.launch.data_volumes for row in world.rows() if row.service_id == service)
         self._require(not any(mounts), "a global service runs on no host with its data")
+        self._ask(c.RemoveService(id=service))
+
+        # The copies of a global reader are empty, so a new writer must not take them for the data.
+        written = replace(launch, data_volumes=("index:/index",))
+        self._ask(c.RemoveService(id=await run_and_leave("index", replace(written, valid_host_ids=(home,)))))
+        self._ask(c.RemoveService(id=await run_and_leave("reader", replace(launch, data_volumes=("index:/index:ro",)))))
+        for number in range(MAX_REMEMBERED):  # However much else the host has to remember.
+            self._ask(c.RecordVolumeHomes(name=f"other{number}", host_ids=(home,)))
+        await self._require_waits("writer", replace(written, valid_host_ids=tuple(others)))
+        self._ask(c.SetHostState(id=home, state="inactive"))
+        await self._require_waits("successor", launch)
+        self._ask(c.SetHostState(id=home, state="active"))
+
+    async def _require_waits(self, name: str, launch: LaunchConfig) -> None:
+        """Create a service that cannot reach its data, check that it gets no container, and remove it."""
+        self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=launch, start_on_create=True))
+        service = max(self.world.state.services)
+        await self._wait(20)
+        self._require(all(row.service_id != service for row in self.world.rows()), f"{name} runs without its data")
         self._ask(c.RemoveService(id=service))
 
     async def _mount_elsewhere(self, service: int, launch: LaunchConfig) -> None:

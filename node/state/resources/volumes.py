@@ -166,7 +166,12 @@ def sources_of(launch: LaunchConfig) -> dict[str, bool]:
 
 def writable_sources(launches: Iterable[LaunchConfig]) -> set[str]:
     """Return the volumes and folders, except system paths, to which any container of a unit may write."""
-    return {name for launch in launches for name, writes in sources_of(launch).items() if writes}
+    return {name for launch in launches for name in written_by(launch.data_volumes)}
+
+
+def written_by(mounts: Iterable[str]) -> Iterator[str]:
+    """Yield the source of each writable mount, except system paths."""
+    return (source for source, writes in read_mounts(mounts) if writes)
 
 
 def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:

@@ -186,7 +186,9 @@ async def test_folder_on_an_excluded_host_is_refused_until_its_data_is_copied() 
 async def test_folder_is_used_only_on_the_host_with_the_other_data(holders: tuple[int, ...], placed: list[int]) -> None:
     site = with_folders(dict.fromkeys(holders, True))
     site.engines[node_id(2)].named_volumes["db"] = EngineVolume("db", is_own=False)
-    answer = await site.create(dataVolumes=["db:/data", f"{FOLDER}:/backups"])
+    mounts = ["db:/data", f"{FOLDER}:/backups"]
+    assert (await site.create(dataVolumes=mounts)).status == 409, "the other data does not choose between copies"
+    answer = await site.create(dataVolumes=mounts, labels=pinned_to(f"h{holders[0]}", {}))
     assert (answer.status, site.placed_on()) == (201 if placed else 409, placed)
 
 
@@ -197,7 +199,9 @@ async def test_stale_folder_does_not_become_a_home_apart_from_the_data_in_use(
 ) -> None:
     state = after(with_service(with_stack(grown(3)), scale=1, launch=having(in_use)))
     site = with_folders(dict.fromkeys(holders, True), state)
-    answer = await site.create(dataVolumes=["db:/data", f"{FOLDER}:/backups"])
+    mounts = ["db:/data", f"{FOLDER}:/backups"]
+    assert (await site.create(dataVolumes=mounts)).status == 409, "the other data does not choose between copies"
+    answer = await site.create(dataVolumes=mounts, labels=pinned_to(f"h{holders[0]}", {}))
     recorded = [host.id for host in site.replica.state.hosts.values() if FOLDER in dict(host.volumes)]
     assert (answer.status, recorded) == (201 if homes else 409, homes)
 
@@ -382,11 +386,9 @@ async def test_global_service_waits_for_the_host_with_existing_data(launch: dict
 
 
 @pytest.mark.parametrize(
-    ("holders", "mount", "status"), [((), "db:/d", 409), ((), "db:/d:ro", 201), ((1,), "db:/d", 201)]
+    ("holders", "mount", "status"), [((), "db:/d", 409), ((), "db:/d:ro", 201), ((1,), "db:/d", 409)]
 )
-async def test_silent_host_matters_to_a_global_writer_without_data(
-    holders: tuple[int, ...], mount: str, status: int
-) -> None:
+async def test_silent_host_matters_to_a_global_writer(holders: tuple[int, ...], mount: str, status: int) -> None:
     site = Site(*holders)
     del site.engines[node_id(3)]
     assert (await site.create(labels=GLOBAL, dataVolumes=[mount])).status == status

@@ -1,8 +1,9 @@
 """The scheduler's view of the copies of each volume and folder: who uses them, and which may have data."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import cache, cached_property
+from itertools import chain
 
 from node.model import State
 from node.state import Allocations
@@ -15,7 +16,7 @@ from node.state.resources.volume_copies import (
     is_separate_copy,
     left_by,
 )
-from node.state.resources.volumes import may_lose_data, read_mounts
+from node.state.resources.volumes import may_lose_data, service_exists, written_by
 from node.state.rules.affinity import is_global
 
 
@@ -43,16 +44,30 @@ class KnownCopies:
     def candidates(self, name: str) -> set[int]:
         """Return the hosts whose copy may have the data that a new service expects.
 
-        The copies of removed global writers count, unless an existing service follows the data, and so has chosen.
-        Those of existing global writers count only if there are no others.
+        Those are all copies that may have been written to, with one exception: if an existing global service shares a
+        copy with other users, its further copies do not count.
         """
-        copies = self.users(name)
-        services = filter(None, map(self._state.services.get, set[int]().union(*copies.values())))
-        if any(
-            each.removed is None and each.state != "removing" and not self.is_separate([each.id]) for each in services
-        ):
-            return set(copies)
-        return self.unclaimed(name).union(copies) or self.writable(name)
+        found = self.unclaimed(name).union(self.users(name))
+        return found.union(*filter(found.isdisjoint, self.hosts_by_user(name).values()))
+
+    def nearest_to_writers(self, folder: str, homes: frozenset[int]) -> frozenset[int]:
+        """Return the `homes` for a reader of a folder: those of all existing writers, or else of any, or else all.
+
+        Such a reader leaves no record by which it could return to a copy.
+        """
+        writers = [hosts for user, hosts in self.hosts_by_user(folder).items() if service_exists(self._state, user)]
+        return homes.intersection(*writers) or homes.intersection(chain(*writers)) or homes
+
+    def hosts_by_user(self, name: str) -> dict[int, set[int]]:
+        """Map the id of each user of the data, except global readers, to the hosts with its copies."""
+        found = defaultdict[int, set[int]](set)
+        recorded = ((each.host.id, each.users(name)) for each in self._written(name))
+        for host_id, users in chain(recorded, self.users(name).items()):
+            for user in users:
+                found[user].add(host_id)
+        for user, hosts in self._global_writers.get(name, {}).items():
+            found[user] |= hosts
+        return found
 
     def is_separate(self, users: Iterable[int]) -> bool:
         """Return `is_separate_copy` for the ids of a copy's users."""
@@ -60,7 +75,7 @@ class KnownCopies:
 
     def writable(self, name: str) -> set[int]:
         """Return the hosts with a recorded copy that may have data, or with a global service that may write to one."""
-        return {*(each.host.id for each in self._written(name)), *self._written_globally.get(name, ())}
+        return {each.host.id for each in self._written(name)}.union(*self._global_writers.get(name, {}).values())
 
     def unclaimed(self, name: str) -> set[int]:
         """Return the hosts with a recorded copy that may have data, and that is not `is_separate_copy`."""
@@ -88,9 +103,9 @@ class KnownCopies:
         return RecordIndex().of_environment(self._state, self._environment_id)
 
     @cached_property
-    def _written_globally(self) -> dict[str, set[int]]:
-        """Volume or folder → the hosts with a container of a global service that may write to it."""
-        found = defaultdict[str, set[int]](set)
+    def _global_writers(self) -> dict[str, dict[int, set[int]]]:
+        """Volume or folder → id of a global service → the hosts on which its containers may write to that."""
+        found = defaultdict[str, dict[int, set[int]]](dict)
         for service in self._state.services.values():
             if service.environment_id == self._environment_id and is_global(service.launch.labels):
                 rows = self._allocations.by_service.get(service.id, {}).values()
@@ -99,10 +114,5 @@ class KnownCopies:
                     hosts[row.launch.data_volumes].add(row.host_id or 0)
                 for mounts, host_ids in hosts.items():
                     for name in written_by(mounts):
-                        found[name] |= host_ids
+                        found[name].setdefault(service.id, set()).update(host_ids)
         return found
-
-
-def written_by(mounts: Iterable[str]) -> Iterator[str]:
-    """Yield the source of each writable mount, except system paths."""
-    return (source for source, writes in read_mounts(mounts) if writes)

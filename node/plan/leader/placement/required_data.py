@@ -11,7 +11,7 @@ from itertools import islice
 
 from node.model import Container, Host, Service, State
 from node.plan.leader.placement.filters import Filter, shorten_name
-from node.plan.leader.placement.known_copies import KnownCopies, written_by
+from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.rules import ServiceRules
 from node.state import Allocations
 from node.state.resources.volume_copies import ANONYMOUS, follows_data, own_copies, requested_host
@@ -23,6 +23,7 @@ from node.state.resources.volumes import (
     mount_sources,
     shared_folders,
     writable_sources,
+    written_by,
 )
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host
 from node.state.tables.drains import is_past_drain_deadline
@@ -50,6 +51,12 @@ class NeedsExistingData(NeedsOwnData):
     """The same filter for data that the service has not used yet. Only its advice to the user differs."""
 
     remedy = f"first run the service on the host with that data; to start empty, add the label {VOLUMES_LABEL}=per-host"
+
+
+class NeedsEveryCopy(NeedsOwnData):
+    """The same filter for a copy on a host that a global service's rules allow, but that takes no container now."""
+
+    remedy = f"activate that host or bring it back; to start without its copy, add the label {VOLUMES_LABEL}=per-host"
 
 
 class RequiredData:
@@ -109,6 +116,10 @@ class RequiredData:
             groups = self._expected_hosts(name, requested)
             allowed = [homes for homes in groups if any(map(is_allowed, homes))]
             yield from (need(NeedsExistingData, name, homes) for homes in allowed or groups[:1])
+            # Any copy may be the one that matters, so a global service waits for each of its hosts that has one.
+            copies = self._copies.writable(name).union(self._copies.users(name)) if requested is None else ()
+            if unavailable := {each for each in copies if is_allowed(each) and not may_run_on(each)}:
+                yield need(NeedsEveryCopy, name, unavailable)
 
     def _own_copies(self, service: Service, names: Set[str], rows: Iterable[Container]) -> dict[str, set[int]]:
         """Return the service's `own_copies`, except those that only global readers have had."""

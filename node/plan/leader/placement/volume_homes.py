@@ -182,16 +182,19 @@ class VolumeHomes:
         spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
-            linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
-            best = ((name, self._best(name, self._homes(name), None)) for name in linked)
+            linked = ((name, service.id) for service in self._linked(names) for name in self._names(_launches(service)))
+            best = ((name, self._best(name, self._homes(name), user)) for name, user in linked)
             return tuple(islice((_volume_filter(name, homes) for name, homes in best if homes), 1))
         found: list[Filter] = []
         if not spreads:
             known = {name: self._best(name, homes, service_id) for name, homes in known.items()}
-            found += islice(self._undecided(launches, known, service_id), 1)
+            if known.keys().isdisjoint(name for each in launches for name in local_data(each)):
+                known = {name: self._copies.nearest_to_writers(name, homes) for name, homes in known.items()}
+            found += self._undecided(launches, known, service_id)
         for name, homes in known.items():
-            if not in_place and (vacant := self._vacant(name, homes, service_id)):
-                found.append(_volume_filter(name, vacant))
+            vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
+            if vacant and not in_place:
+                found.append(_volume_filter(name, self._best_vacant(name, vacant, service_id) if spreads else vacant))
             elif not spreads:
                 found.append(_volume_filter(name, homes))
             elif spreads and not in_place and any(sources_of(each).get(name) for each in launches):
@@ -207,8 +210,11 @@ class VolumeHomes:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.
 
         These are the host constraints of the services that share the volumes. Empty if any volume already has a home.
+        A unit without data prefers the hosts on which a global service writes to a folder that it reads.
         """
-        names = self._names(launches)
+        if not (names := self._names(launches)):
+            read = ((name, frozenset(self._copies.writable(name))) for name, _ in self._mounted(launches))
+            return tuple(HasFolder(name, self._copies.nearest_to_writers(name, homes)) for name, homes in read if homes)
         if any(map(self._homes, names)):
             return ()
         found: list[Filter] = []
@@ -258,7 +264,7 @@ class VolumeHomes:
         if not is_folder(name):
             return homes
         if homes:
-            return homes | self._copies.unclaimed(name)
+            return homes | self._copies.candidates(name)
         near = self._holders(overlapping_keys(name, writes=True)) or self._holders(overlapping_keys(name, writes=False))
         exact = frozenset(self._copies.writable(name))
         return (exact & near) or exact or near
@@ -290,23 +296,29 @@ class VolumeHomes:
     def _undecided(
         self, launches: Sequence[LaunchConfig], best: Mapping[str, frozenset[int]], service_id: int | None
     ) -> Iterator[Filter]:
-        """Yield a filter for each volume with several `best` homes that a unit's host rules and other data all allow.
+        """Yield a filter for each volume with several `best` homes that a unit's host rules allow.
 
-        Any copy will do if the service has a replica for each of its own. So does any of the copies that another
-        service keeps on each host, unless the unit writes and a copy was left behind, perhaps by its predecessor.
+        The unit's other data narrows the choice only for a reader: it may be on the host with an empty copy.
+        Any copy will do if the service has a replica for each of its own. Of the copies that other services keep on
+        each host, any will do that all users share, unless the unit writes and a copy was left behind, perhaps by its
+        predecessor.
         """
         written = writable_sources(launches)
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
-            uses_all = self._own(name, service_id) and len(best[name]) <= self._replicas(service_id)
-            may_return = name in written and (name in self._left_behind or self._copies.unclaimed(name))
-            if uses_all or (not may_return and self._is_kept_per_host(name)):
+            if self._own(name, service_id) and len(best[name]) <= self._replicas(service_id):
                 continue
+            homes = best[name] if name in written else best[name].intersection(*best.values())
             hosts = frozenset(
                 host_id
-                for host_id in best[name].intersection(*best.values())
+                for host_id in homes
                 if all(allows_host(each.labels, self._state.hosts[host_id].rule_labels) for each in launches)
             )
-            if len(hosts) > 1:
+            if len(hosts) < 2:
+                continue
+            may_return = name in written and (name in self._left_behind or self._copies.unclaimed(name))
+            if not may_return and self._is_kept_per_host(name):
+                hosts -= hosts.intersection(*self._copies.hosts_by_user(name).values())
+            if hosts:
                 yield SeveralCopies(name, hosts)
 
     def _is_kept_per_host(self, name: str) -> bool:
@@ -314,13 +326,12 @@ class VolumeHomes:
         followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
         return not self._copies.users(name) or any(self._spreads(_launches(each), each.id) for each in followers)
 
-    def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
-        """Return the best homes without a container of the service.
+    def _best_vacant(self, name: str, vacant: frozenset[int], service_id: int | None) -> frozenset[int]:
+        """Return the best of the `vacant` homes, which have no container of a service with data per host.
 
         The best are those that the service has left itself. The worst are those that only a global service has, since
         that creates an empty volume on every host.
         """
-        vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
         leavers = self._left_behind.get(name, {})
         if own := frozenset(each for each in vacant if (service_id or 0) in leavers.get(each, ())):
             return own

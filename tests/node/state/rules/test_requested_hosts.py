@@ -314,3 +314,83 @@ def test_moved_copy_of_a_global_reader_is_still_not_data() -> None:
     state = after(global_on_h1(launch(data_volumes=("db:/db:ro",))), c.RemoveService(id=1))
     [group] = migration_groups_on(state.hosts[1], (), state.services)
     assert after_move(state.hosts[1], state.hosts[2], group, NOW)[1].volume_slots == {"db": -1}
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("first", [ON_LABEL, {HOST_LABEL: "db=yes"}], ids=["global", "replicated"])
+@pytest.mark.parametrize("other", [None, GLOBAL, PER_HOST.labels], ids=["visitor", "global", "per-host"])
+@pytest.mark.parametrize("new", [{}, GLOBAL], ids=["replicated", "global"])
+def test_new_service_does_not_start_without_the_copy_of_an_existing_one(
+    config: LaunchConfig, first: dict[str, str], other: dict[str, str] | None, new: dict[str, str]
+) -> None:
+    state = after(shop(scale=1, launch=replace(config, labels=first)), label(1))
+    if other is None:
+        state = after(state, visitor(config, 2))
+    else:
+        state = after(with_service(state, "agent", scale=3, launch=replace(config, labels=other)))
+    state = after(state, CLOSE, replace(AGAIN, name="new", launch=replace(config, labels=new)))
+    assert not hosts_of(state, max(state.services))
+    assert hosts_of(after(state, OPEN), max(state.services)) == ([1, 2, 3] if new else [1] if other else [])
+
+
+@pytest.mark.parametrize("removed", [(), (c.RemoveService(id=1),)])
+def test_neighbour_that_has_chosen_a_copy_does_not_choose_for_a_new_service(removed: tuple[c.RemoveService]) -> None:
+    reader = launch(labels=pinned_to("h2", {}), data_volumes=("db:/db:ro",))
+    state = with_service(after(global_on_h1(DB), visitor(DB, 2)), "reader", scale=1, launch=reader)
+    state = after(state, *removed, replace(AGAIN, name="new"))
+    assert (hosts_of(state, 2), "several copies" in str(state.services[3].message)) == ([2], True)
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("has_left", [False, True])
+def test_each_of_several_copies_can_be_chosen(config: LaunchConfig, is_removed: bool, has_left: bool) -> None:
+    state = after(global_on_h1(config), visitor(config, 2))
+    state = after(state, c.SetContainerDesired(id=2, desired="removed", why="")) if has_left else state
+    state = after(state, c.RemoveService(id=1)) if is_removed else state
+    for host, expected in (("h1", [1]), ("h2", [2]), ("h3", [])):
+        pinned = replace(AGAIN, name="new", launch=replace(config, labels=pinned_to(host, {})))
+        assert hosts_of(after(state, pinned), 2) == expected
+
+
+def with_stray_copies(state: State, config: LaunchConfig) -> State:
+    return after(with_service(after(state), "agent", launch=replace(config, labels=GLOBAL)), c.RemoveService(id=2))
+
+
+@pytest.mark.parametrize("is_global", [False, True])
+def test_readers_of_a_folder_stay_with_its_writer(is_global: bool) -> None:
+    state = with_stray_copies(global_on_h1(PG) if is_global else shop(scale=1, launch=PG), PG)
+    reader = launch(data_volumes=(f"{PG.data_volumes[0]}:ro",))
+    assert hosts_of(after(with_service(state, "reader", scale=3, launch=reader)), 3) == [1, 1, 1]
+
+
+def test_new_volume_goes_to_the_copy_that_its_other_user_has_used() -> None:
+    state, extra = with_stray_copies(shop(scale=1, launch=DB), DB), launch(data_volumes=("extra:/extra",))
+    both = c.UpgradeService(id=1, launch=launch(data_volumes=DB.data_volumes + extra.data_volumes))
+    state = after(state, DOWN, both, c.FinishUpgrade(id=1), CLOSE, replace(AGAIN, name="new", launch=extra))
+    assert hosts(after(state, OPEN, UP)) == [1, 1]
+
+
+def test_service_with_data_per_host_takes_a_written_copy_before_those_of_a_global_reader() -> None:
+    state = with_service(global_on_h1(DB), "agent", launch=launch(labels=GLOBAL, data_volumes=("db:/db:ro",)))
+    assert hosts_of(after(state, replace(AGAIN, name="new", launch=PER_HOST)), 3) == [1]
+
+
+@pytest.mark.parametrize(("mount", "access"), [("extra:/extra", "rw"), ("/srv/extra:/extra", "ro")])
+def test_other_mount_does_not_choose_between_copies_for_a_writer(mount: str, access: str) -> None:
+    state = with_stray_copies(shop(scale=1, launch=DB), DB)
+    state = after(state, visitor(launch(data_volumes=(mount,)), 3), c.RemoveService(id=1))
+    state = after(state, replace(AGAIN, launch=launch(data_volumes=(*DB.data_volumes, f"{mount}:{access}"))))
+    assert (hosts_of(state, 3), "several copies" in str(state.services[3].message)) == ([], True)
+
+
+@pytest.mark.parametrize("labels", [GLOBAL, {}])
+def test_folder_that_a_service_reads_does_not_keep_it_from_its_own_data(labels: dict[str, str]) -> None:
+    state = after(shop(scale=1, launch=launch(data_volumes=(*DB.data_volumes, f"{PG.data_volumes[0]}:ro"))), DOWN)
+    state = after(with_service(state, "writer", scale=1, launch=replace(PG, labels=labels, requested_host_id=3)))
+    assert hosts_of(after(state if labels else after(state, visitor(PG, 1)), UP), 1) == [1]
+
+
+def test_readers_of_a_folder_that_a_global_service_writes_everywhere_are_spread() -> None:
+    state, reader = after(shop(launch=replace(PG, labels=GLOBAL))), launch(data_volumes=(f"{PG.data_volumes[0]}:ro",))
+    assert hosts_of(after(with_service(state, "reader", scale=3, launch=reader)), 2) == [1, 2, 3]
