@@ -14,7 +14,8 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.seeding import write_seeds
 from node.model import DeviceRequest
 from node.plan.host.spec import UUID_LABEL
-from node.ports import ContainerSpec
+from node.ports import ContainerSpec, EngineError
+from node.state.resources.slot_volumes import untracked_volume_error
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
 MIN_CPU_SHARES, MAX_CPU_SHARES = 2, 262_144
@@ -40,6 +41,7 @@ def create_container(
     fields = msgspec.to_builtins(launch)
     host_config = _host_config(client, spec, resolv_conf)
     lenders = [client.inspect_container(other) for other in spec.volumes_from]
+    _check_volumes_are_tracked(client, spec, lenders)
     inherited = [mount for other in lenders for mount in other["Mounts"]]
     mounts = secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited)
     if spec.is_balancer:
@@ -71,6 +73,17 @@ def create_container(
         if mount.name not in older:
             contents.note_new(mount)
     return str(created["Id"])
+
+
+def _check_volumes_are_tracked(client: docker.APIClient, spec: ContainerSpec, lenders: list[dict[str, Any]]) -> None:
+    """Raise EngineError for an `untracked_volume_error`. `lenders` are the inspected containers of `volumes_from`."""
+    if spec.replaces is not None:  # The same container is created again, with all its volumes.
+        return
+    image = client.inspect_image(spec.image or spec.launch.image)  # type: ignore[no-untyped-call]
+    declared = (*((image.get("Config") or {}).get("Volumes") or ()), *spec.anonymous_volumes)
+    inherited = (mount.path for each in lenders for mount in anonymous_mounts(each))
+    if message := untracked_volume_error(spec.launch, declared, inherited):
+        raise EngineError("invalid", message)
 
 
 def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Path | None) -> HostConfig:

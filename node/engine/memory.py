@@ -50,6 +50,7 @@ from node.ports import (
     VolumeCopier,
     address_taken_message,
 )
+from node.state.resources.slot_volumes import untracked_volume_error
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
@@ -244,6 +245,8 @@ class MemoryEngine:
             self._find(other)
         if any(held.spec.name == spec.name for held in self._held.values()):
             raise EngineError("name-taken", f"the container name {spec.name} is already in use by container")
+        if spec.replaces is None and (message := untracked_volume_error(spec.launch, spec.anonymous_volumes)):
+            raise EngineError("invalid", message)
         external_id = f"{next(self._numbers):064x}"
         seen = EngineContainer(
             external_id=external_id,

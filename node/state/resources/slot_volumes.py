@@ -10,7 +10,14 @@ from itertools import islice
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, Sidekick, SlotVolume
-from node.state.resources.volumes import MAX_NAME, MAX_REMEMBERED, anonymous_data, may_lose_data, trim_volumes
+from node.state.resources.volumes import (
+    MAX_NAME,
+    MAX_REMEMBERED,
+    MOVE_LABEL,
+    anonymous_data,
+    may_lose_data,
+    trim_volumes,
+)
 from node.state.rules.affinity import is_global
 
 MAX_ANONYMOUS = 16
@@ -25,6 +32,23 @@ def limit_anonymous_volumes(volumes: dict[str, str]) -> dict[str, str]:
         return {}
     fitting = (each for each in sorted(volumes.items()) if len(each[0]) <= MAX_PATH and len(each[1]) <= MAX_NAME)
     return dict(islice(fitting, MAX_ANONYMOUS))
+
+
+def untracked_volume_error(launch: LaunchConfig, declared: Iterable[str], inherited: Iterable[str] = ()) -> str | None:
+    """Return why a container must not be created if one of its anonymous volumes could not be recorded, or else None.
+
+    `declared` are the paths of those from its image and its predecessor, `inherited` of those from `volumes_from`.
+    """
+    paths = map(posixpath.normpath, (*declared, *(each for each in launch.data_volumes if ":" not in each)))
+    own = {path for path in paths if inherits_volume(launch, path)}
+    untracked = own.difference(limit_anonymous_volumes(dict.fromkeys(own.union(inherited), "")))
+    if not untracked:
+        return None
+    return (
+        f"Corral keeps track of {MAX_ANONYMOUS} anonymous volumes of a container, so its successor would start without"
+        f" the data in {min(untracked)[:MAX_NAME]}: use named volumes; if all its data is disposable, add the label"
+        f" {MOVE_LABEL}=always"
+    )
 
 
 def inherits_volume(launch: LaunchConfig, path: str) -> bool:

@@ -14,6 +14,8 @@ from msgspec.structs import replace
 from node.engine.inspecting import NAME_LABEL
 from node.model import PortBinding
 from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError, EngineVolume
+from node.state.resources.slot_volumes import MAX_ANONYMOUS
+from node.state.resources.volumes import MOVE_LABEL
 from tests.fakes.states import launch
 
 
@@ -82,6 +84,15 @@ class EngineContract:
         assert await run_and_remove("/elsewhere", anonymous_volumes=written) == written
         assert EngineVolume(written["/data"], is_own=True, left_by="box:/data") in await engine.list_volumes()
         await engine.remove_volume(written["/data"])
+
+    async def test_anonymous_volume_that_a_successor_would_not_get_is_refused(self, engine: Engine, image: str) -> None:
+        most = tuple(f"/data{each}" for each in range(MAX_ANONYMOUS))
+        await engine.remove(await engine.create(self.spec(image, said={"data_volumes": most})))
+        spec = self.spec(image, said={"data_volumes": (*most, "/last")})
+        with pytest.raises(EngineError, match="without the data in /last"):
+            await engine.create(spec)
+        spec.launch.labels[MOVE_LABEL] = "always"
+        await engine.remove(await engine.create(spec))
 
     async def test_containers_that_run_are_found_without_the_engine(self, engine: Engine, image: str) -> None:
         await engine.ping()

@@ -22,6 +22,7 @@ from node.engine.inspecting import parse_created_container
 from node.engine.networks import MTU_OPTION
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
+from node.state.resources.slot_volumes import MAX_ANONYMOUS
 from tests.fakes.states import launch
 from tests.node.engine.given import ARRIVES, NOT_FOR_DOCKER, TRIED_ALONE, VALUES
 
@@ -42,6 +43,10 @@ class FakeClient:
     told: dict[str, Any] = field(default_factory=dict)
     """The arguments for the latest container."""
     started: list[str] = field(default_factory=list)
+    image_volumes: tuple[str, ...] = ()
+
+    def inspect_image(self, image: str) -> dict[str, Any]:
+        return {"Config": {"Volumes": {path: {} for path in self.image_volumes} or None}}
 
     def start(self, external_id: str) -> None:
         self.started.append(external_id)
@@ -521,3 +526,10 @@ async def test_name_keeps_all_its_addresses(engine: DockerEngine) -> None:
     entries = ("db:192.0.2.7", "db:192.0.2.8", "db:2001:db8::7")
     await engine.create(ContainerSpec(name="r-a", launch=launch(extra_hosts=entries)))
     assert client.told["host_config"]["ExtraHosts"] == list(entries)
+
+
+async def test_volumes_of_the_image_count_as_anonymous_unless_they_are_mounted(engine: DockerEngine) -> None:
+    use(engine, FakeClient(image_volumes=tuple(f"/data{each}/" for each in range(MAX_ANONYMOUS + 1))))
+    with pytest.raises(EngineError, match="use named volumes"):
+        await engine.create(ContainerSpec(name="a", launch=launch()))
+    await engine.create(ContainerSpec(name="a", launch=launch(data_volumes=("db:/data0",))))
