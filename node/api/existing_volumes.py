@@ -174,8 +174,9 @@ def _check_data_is_tracked(unit: _Unit) -> None:
     if name := next(filter(None, map(untracked_source, unit.launches)), None):
         raise ApiError(
             "MaxLimitExceeded",
-            f"Corral keeps track of the first {MAX_TRACKED_MOUNTS} volumes and folders of a container, so it would not"
-            f" back up {name[:MAX_NAME]}: list the writable ones first, or mount a folder that has several of them",
+            f"Corral keeps track of the first {MAX_TRACKED_MOUNTS} volumes and folders of a container, with names of up"
+            f" to {MAX_NAME} characters, so it would not back up {name[:MAX_NAME]}: list the writable ones first, or"
+            " mount a folder above them",
         )
     if folder := next(filter(None, map(untracked_data_directory, unit.launches)), None):
         raise ApiError(

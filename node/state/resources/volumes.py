@@ -238,9 +238,11 @@ def local_data(launch: LaunchConfig) -> list[str]:
 
 
 def untracked_source(launch: LaunchConfig) -> str | None:
-    """Return a writable volume or folder that `local_data` leaves out because of MAX_TRACKED_MOUNTS, or None."""
-    if len(launch.data_volumes) <= MAX_TRACKED_MOUNTS or may_lose_data(launch):
+    """Return a writable volume or folder that `local_data` leaves out for its position or length, or None."""
+    if may_lose_data(launch):
         return None
+    if len(launch.data_volumes) <= MAX_TRACKED_MOUNTS:
+        return next((name for name in written_by(launch.data_volumes) if len(name) > MAX_NAME), None)
     tracked = {*launch.named_volumes[:MAX_TRACKED_MOUNTS], *local_folders(launch)}
     return next((name for name, writes in sources_of(launch).items() if writes and name not in tracked), None)
 

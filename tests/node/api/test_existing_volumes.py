@@ -413,3 +413,9 @@ async def test_global_reader_hides_no_existing_data_from_a_global_writer() -> No
     site = Site(3, state=after(with_service(with_stack(grown(3)), launch=reader)))
     site.engines[node_id(1)].named_volumes["db"] = EngineVolume("db", is_own=True)
     assert [(await site.create(labels=pinned_to(host, GLOBAL))).status for host in ("h1", "h3")] == [409, 201]
+
+
+@pytest.mark.parametrize(("access", "is_refused"), [("rw", True), ("ro", False)])
+async def test_writable_folder_whose_path_is_too_long_to_track_is_refused(access: str, is_refused: bool) -> None:
+    answer = await Site().create(dataVolumes=[f"{'/srv' * 64}:/data:{access}"])
+    assert (answer.status != 201, "would not back up" in str(answer.body)) == (is_refused, is_refused)
