@@ -5,7 +5,7 @@ where Docker would create an empty volume or folder of the same name. Only data 
 never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
 """
 
-from collections.abc import Generator, Iterator, Mapping, Sequence, Set
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -27,6 +27,7 @@ from node.state.resources.volume_copies import (
     find_copies,
     follows_data,
     is_separate_copy,
+    names_host,
     requested_host,
 )
 from node.state.resources.volumes import (
@@ -43,7 +44,7 @@ from node.state.resources.volumes import (
     untracked_source,
     writable_sources,
 )
-from node.state.rules.affinity import allows_host, is_global, pinned_host
+from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.bounds import MAX_VOLUMES
 from node.state.rules.databases import untracked_data_directory
 from node.state.rules.kept_data import unmounted_data
@@ -87,12 +88,18 @@ class _Unit(NamedTuple):
     def is_global(self) -> bool:
         return self.is_service and not self.follows_data and requested_host(self.launches) is None
 
+    def priorities(self, names: Iterable[str]) -> dict[str, tuple[bool, ...]]:
+        """Map each of the volumes or folders `names` to a key that is greatest for the unit which decides its home."""
+        mode = self.follows_data, self.is_global, not has_data_per_host(self.launches, self.path)
+        written, is_pinned = writable_sources(self.launches), names_host(self.launches)
+        return {name: (*mode, name in written, is_pinned) for name in names}
+
 
 class _Wanted(NamedTuple):
     """The volumes and folders that a command mounts in one environment; both maps are by name."""
 
     units: dict[str, _Unit]
-    """One unit that mounts the data: preferably one that follows it, otherwise a global one."""
+    """One unit that mounts the data: the one with the highest of the `_Unit.priorities`."""
     fixed: dict[str, list[_Unit]]
     """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
 
@@ -119,6 +126,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         return
     shared = shared_folders(call.state.settings)
     wanted: dict[int, _Wanted] = {}
+    highest: dict[tuple[int, str], tuple[bool, ...]] = {}
     async for unit in with_checkpoints(unit for each in _commands_in(command) for unit in _units_in(call.state, each)):
         _check_data_is_tracked(unit)
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
@@ -127,8 +135,9 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
-        for name in names:
-            units[name] = max(units.get(name, unit), unit, key=lambda each: (each.follows_data, each.is_global))
+        for name, priority in unit.priorities(names).items():
+            if priority > highest.get((unit.environment_id, name), ()):
+                units[name], highest[unit.environment_id, name] = unit, priority
     for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
         for name, found in (await _find_homes(call, environment_id, data, is_privileged=is_privileged)).items():
             host_ids, for_global = tuple(sorted(found)), data.units[name].is_global
@@ -294,7 +303,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     async for name in with_checkpoints(sorted(unconfirmed)):
         check_none_silent(_allowed(units[name], silent, {}), _title(name))
         _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
-    # What only one host has comes first, since it can decide between the copies of data that the unit only reads.
+    # What only one host has comes first, since a unit that it ties to that host need not wait for the others.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
         if name not in confirmed:
@@ -399,7 +408,7 @@ def _check_no_better_copy(
     others = [host for host in candidates if all(host is not each for each in outside)]
     if not (outside and others) or has_data_per_host(unit.launches, unit.path):
         return
-    if any(pinned_host(each.labels) for each in unit.launches):
+    if names_host(unit.launches):
         _pick_homes(name, unit, [each.host for each in copies], {})
     else:
         raise ApiError(
@@ -431,7 +440,7 @@ def _check_spellings(names: Set[str], copies: Mapping[str, Sequence[_Copy]], *, 
 def _pick_homes(name: str, unit: _Unit, found: Sequence[Host], homes: Mapping[str, Set[int]]) -> set[int]:
     """Return the ids of the hosts in `found` whose copies of the volume or folder `name` a unit is to use.
 
-    Raises ApiError if the unit cannot run on any of them, or if nothing decides between several.
+    Raises ApiError if the unit cannot run on any of them, or if it is not pinned to one of several.
     """
     allowed = _allowed(unit, found, homes)
     if not allowed:
@@ -442,13 +451,11 @@ def _pick_homes(name: str, unit: _Unit, found: Sequence[Host], homes: Mapping[st
             f" choose that host, as with `node compose up --on {found[0].name}`, or copy the data; to start empty,"
             f" {start_empty}",
         )
-    # The unit's other data does not choose for a writer, since it may be on the host with an outdated copy.
-    choices = _allowed(unit, found, {}) if name in writable_sources(unit.launches) else allowed
-    if len(choices) > 1 and not has_data_per_host(unit.launches, unit.path):
+    if len(found) > 1 and not names_host(unit.launches) and not has_data_per_host(unit.launches, unit.path):
         advice = f"remove the wrong copies with `docker volume rm {name}`, or {_PIN}"
         if is_folder(name):
             advice = f"{_PIN}; add `:ro` if it is only read; list it in the setting {SHARED_SETTING} if hosts share it"
-        raise ApiError("Conflict", f"{_title(name)} exists on several hosts ({_names(choices)}): {advice}")
+        raise ApiError("Conflict", f"{_title(name)} exists on several hosts ({_names(found)}): {advice}")
     return {host.id for host in allowed}
 
 

@@ -1724,6 +1724,20 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "rules of a new global service choose between the copies of a volume",
+        "node.plan.leader.placement.required_data",
+        "yield need(NeedsExistingData, name, excluded)",
+        "pass",
+        ("services",),
+    ),
+    Bug(
+        "new replicated service takes any copy of a volume",
+        "node.plan.leader.placement.volume_homes",
+        "yield SeveralCopies(name, hosts)",
+        "yield from ()",
+        ("services",),
+    ),
+    Bug(
         "full host forgets its oldest copy of a volume",
         "node.state.resources.volumes",
         "if state.feature_level < 5:",

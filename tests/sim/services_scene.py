@@ -731,6 +731,8 @@ class ServicesStory:
         for number in range(MAX_REMEMBERED):  # However much else the host has to remember.
             self._ask(c.RecordVolumeHomes(name=f"other{number}", host_ids=(home,)))
         await self._require_waits("writer", replace(written, valid_host_ids=tuple(others)))
+        await self._require_waits("replicated", replace(launch, labels={}))
+        await self._require_waits("elsewhere", replace(launch, valid_host_ids=tuple(others)))
         self._ask(c.SetHostState(id=home, state="inactive"))
         await self._require_waits("successor", launch)
         self._ask(c.SetHostState(id=home, state="active"))

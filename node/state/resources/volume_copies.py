@@ -14,7 +14,7 @@ from node.model import Container, Host, LaunchConfig, Service, SlotVolume, State
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.slot_volumes import inherits_volume, may_leave_data
 from node.state.resources.volumes import local_data, recorded_uses, service_exists, with_volumes_of, writable_sources
-from node.state.rules.affinity import is_global
+from node.state.rules.affinity import is_global, pinned_host
 from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
@@ -120,6 +120,11 @@ def is_separate_copy(state: State, users: Iterable[int]) -> bool:
 def requested_host(launches: Iterable[LaunchConfig]) -> int | None:
     """Return the id of the host that any container of a unit requests, or None."""
     return next((each.requested_host_id for each in launches if each.requested_host_id is not None), None)
+
+
+def names_host(launches: Sequence[LaunchConfig]) -> bool:
+    """Whether a unit is pinned to a host or requests one. Nothing else counts as a user's choice between copies."""
+    return requested_host(launches) is not None or any(pinned_host(each.labels) for each in launches)
 
 
 def follows_data(launches: Sequence[LaunchConfig]) -> bool:

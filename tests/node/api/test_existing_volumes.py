@@ -1,5 +1,6 @@
 """A volume or folder that exists on a host before the cluster knows it decides the host of its first container."""
 
+import json
 from typing import Any
 
 import pytest
@@ -13,7 +14,7 @@ from node.model import State
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import EngineVolume
 from node.state.resources.volumes import SHARED_SETTING
-from node.state.rules.affinity import pinned_to
+from node.state.rules.affinity import HOST_LABEL, pinned_to
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.replica import FakeReplica
@@ -72,12 +73,39 @@ async def test_each_request_with_a_launch_config_finds_the_home(path: str, body:
     assert [host.volumes for host in site.replica.state.hosts.values()] == [(), (), (("db", 0),)]
 
 
-async def test_volume_on_several_hosts_is_refused_until_a_rule_chooses_one_of_them() -> None:
+async def test_volume_on_several_hosts_is_refused_until_a_pin_chooses_one_of_them() -> None:
     site = Site(2, 3)
     assert "several hosts (h2, h3)" in str((await site.create()).body)
     assert "which the host rules" in str((await site.create(labels=pinned_to("h1", {}))).body)
     await site.create(labels=pinned_to("h3", {}))
     assert (site.placed_on(), site.replica.state.hosts[2].volumes) == ([3], ())
+
+
+@pytest.mark.parametrize("access", ["ro", "rw"])
+@pytest.mark.parametrize(("labels", "mounts"), [({HOST_LABEL: "disk=ssd"}, []), ({}, ["other:/other"])])
+async def test_host_rules_and_other_data_choose_no_copy(access: str, labels: dict[str, str], mounts: list[str]) -> None:
+    site = Site(2, 3)
+    site.replica.apply(c.UpdateHost(id=3, labels={"disk": "ssd"}))
+    site.engines[node_id(3)].named_volumes["other"] = EngineVolume("other", False)
+    answer = await site.create(labels=labels, dataVolumes=[f"db:/data:{access}", *mounts])
+    assert "several hosts (h2, h3)" in str(answer.body)
+
+
+@pytest.mark.parametrize("other", ["a", "z"])
+@pytest.mark.parametrize("is_per_host", [False, True])
+async def test_writer_chooses_the_copy_for_its_stack(other: str, is_per_host: bool) -> None:
+    pin = pinned_to("h3", {})
+
+    async def deploy(own: dict[str, str], others: dict[str, str]) -> int:
+        others = others | ({"corral.volumes": "per-host"} if is_per_host else {})
+        services = {
+            "db": {"image": "postgres", "volumes": ["db:/data"], "labels": own},
+            other: {"image": "agent", "volumes": ["db:/data" if is_per_host else "db:/data:ro"], "labels": others},
+        }
+        body = {"name": "other", "dockerCompose": json.dumps(services, sort_keys=True)}
+        return (await Site(2, 3).client.post(f"{PROJECT}/environments", body)).status
+
+    assert (await deploy({}, pin), await deploy(pin, {})) == (409, 201)
 
 
 async def test_data_per_host_takes_every_copy() -> None:

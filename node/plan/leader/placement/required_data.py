@@ -14,7 +14,7 @@ from node.plan.leader.placement.filters import Filter, shorten_name
 from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.rules import ServiceRules
 from node.state import Allocations
-from node.state.resources.volume_copies import ANONYMOUS, follows_data, own_copies, requested_host
+from node.state.resources.volume_copies import ANONYMOUS, follows_data, names_host, own_copies, requested_host
 from node.state.resources.volumes import (
     MOVE_LABEL,
     has_local_data,
@@ -50,7 +50,7 @@ class NeedsOwnData(Filter):
 class NeedsExistingData(NeedsOwnData):
     """The same filter for data that the service has not used yet. Only its advice to the user differs."""
 
-    remedy = f"first run the service on the host with that data; to start empty, add the label {VOLUMES_LABEL}=per-host"
+    remedy = f"let the service run on the host with that data; to do without, add the label {VOLUMES_LABEL}=per-host"
 
 
 class NeedsEveryCopy(NeedsOwnData):
@@ -120,6 +120,10 @@ class RequiredData:
             copies = self._copies.writable(name).union(self._copies.users(name)) if requested is None else ()
             if unavailable := {each for each in copies if is_allowed(each) and not may_run_on(each)}:
                 yield need(NeedsEveryCopy, name, unavailable)
+            # Nor may its rules exclude one, unless another service keeps that as its separate copy.
+            shared = () if names_host(launches) else self._followed(name) | self._copies.unclaimed(name)
+            if excluded := {each for each in shared if not is_allowed(each)}:
+                yield need(NeedsExistingData, name, excluded)
 
     def _own_copies(self, service: Service, names: Set[str], rows: Iterable[Container]) -> dict[str, set[int]]:
         """Return the service's `own_copies`, except those that only global readers have had."""
@@ -143,8 +147,12 @@ class RequiredData:
         copies = self._copies.users(name)
         if requested in copies:
             return []
-        followed = {host_id for host_id, users in copies.items() if not self._copies.is_separate(users)}
+        followed = self._followed(name)
         groups = [followed, self._copies.unclaimed(name) - followed]
         if not any(groups):
             groups = [set(copies) if requested is None else set(), self._copies.writable(name).difference(copies)]
         return [each for each in groups if each]
+
+    def _followed(self, name: str) -> set[int]:
+        """Return the hosts whose copy has other users than existing services that are global or request a host."""
+        return {host_id for host_id, users in self._copies.users(name).items() if not self._copies.is_separate(users)}

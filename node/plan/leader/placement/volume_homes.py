@@ -22,7 +22,7 @@ from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import follows_data, left_by
+from node.state.resources.volume_copies import follows_data, left_by, names_host
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -36,7 +36,7 @@ from node.state.resources.volumes import (
     sources_of,
     writable_sources,
 )
-from node.state.rules.affinity import allows_host, is_global
+from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
 from node.state.units import launches_of
 
@@ -78,7 +78,7 @@ class HasSlotData(HasVolume):
 class SeveralCopies(Filter):
     """Excludes the hosts with copies of the volume or folder `name`, since nothing tells which has the right data."""
 
-    remedy = "compare the copies, and choose one with a host rule, `node compose up --on` or `node run --host`"
+    remedy = "compare the copies, and choose one with `node compose up --on` or `node run --host`"
     name: str
     hosts: frozenset[int]
     """The ids of the hosts that the filter excludes."""
@@ -190,7 +190,7 @@ class VolumeHomes:
             known = {name: self._best(name, homes, service_id) for name, homes in known.items()}
             if known.keys().isdisjoint(name for each in launches for name in local_data(each)):
                 known = {name: self._copies.nearest_to_writers(name, homes) for name, homes in known.items()}
-            found += self._undecided(launches, known, service_id)
+            found += () if names_host(launches) else self._undecided(launches, known, service_id)
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
             if vacant and not in_place:
@@ -296,7 +296,7 @@ class VolumeHomes:
     def _undecided(
         self, launches: Sequence[LaunchConfig], best: Mapping[str, frozenset[int]], service_id: int | None
     ) -> Iterator[Filter]:
-        """Yield a filter for each volume with several `best` homes that a unit's host rules allow.
+        """Yield a filter for each volume with several `best` homes, even if a unit's host rules allow only one.
 
         The unit's other data narrows the choice only for a reader: it may be on the host with an empty copy.
         Any copy will do if the service has a replica for each of its own. Of the copies that other services keep on
@@ -307,12 +307,7 @@ class VolumeHomes:
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
             if self._own(name, service_id) and len(best[name]) <= self._replicas(service_id):
                 continue
-            homes = best[name] if name in written else best[name].intersection(*best.values())
-            hosts = frozenset(
-                host_id
-                for host_id in homes
-                if all(allows_host(each.labels, self._state.hosts[host_id].rule_labels) for each in launches)
-            )
+            hosts = best[name] if name in written else best[name].intersection(*best.values())
             if len(hosts) < 2:
                 continue
             may_return = name in written and (name in self._left_behind or self._copies.unclaimed(name))

@@ -296,9 +296,11 @@ def test_global_reader_does_not_begin_to_write_to_its_empty_copy() -> None:
     assert [row.launch.data_volumes for row in live(state)] == [reader.data_volumes]
 
 
-def test_recreated_global_service_returns_to_its_host_despite_a_visitor_elsewhere() -> None:
-    state = after(global_on_h1(DB), visitor(DB, 2), c.RemoveService(id=1))
-    assert hosts_of(after(state, replace(AGAIN, launch=replace(DB, labels=ON_LABEL))), 2) == [1]
+@pytest.mark.parametrize("host_id", [1, 2])
+def test_rules_of_a_recreated_global_service_exclude_a_copy_only_with_consent(host_id: int) -> None:
+    state = after(global_on_h1(DB), visitor(DB, 2), c.RemoveService(id=1), label(1, "no"), label(host_id))
+    for labels, expected in ((ON_LABEL, []), (ON_LABEL | PER_HOST.labels, [host_id])):
+        assert hosts_of(after(state, replace(AGAIN, launch=replace(DB, labels=labels))), 2) == expected
 
 
 @pytest.mark.parametrize("config", [DB, PG])
@@ -394,3 +396,12 @@ def test_folder_that_a_service_reads_does_not_keep_it_from_its_own_data(labels: 
 def test_readers_of_a_folder_that_a_global_service_writes_everywhere_are_spread() -> None:
     state, reader = after(shop(launch=replace(PG, labels=GLOBAL))), launch(data_volumes=(f"{PG.data_volumes[0]}:ro",))
     assert hosts_of(after(with_service(state, "reader", scale=3, launch=reader)), 2) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("config", [DB, PG])
+@pytest.mark.parametrize("mode", [{}, GLOBAL])
+@pytest.mark.parametrize("change", [UP, DOWN, c.RemoveService(id=1)])
+def test_only_a_pin_chooses_between_copies(config: LaunchConfig, mode: dict[str, str], change: c.SingleCommand) -> None:
+    state = after(with_stray_copies(shop(scale=1, launch=config), config), change, label(2))
+    for labels, expected in ((mode | {HOST_LABEL: "db=yes"}, []), (pinned_to("h2", mode), [2])):
+        assert hosts_of(after(state, replace(AGAIN, name="new", launch=replace(config, labels=labels))), 3) == expected
