@@ -73,7 +73,7 @@ class Allocations:
 
         Containers with the label of a global service are not counted.
         """
-        self.volume_uses: dict[int, dict[tuple[str, int], int]] = {}
+        self.data_by_host: dict[int, dict[tuple[str, int], int]] = {}
         """Host id → (volume or writable folder, service id or 0) → number of containers."""
         for container in containers:
             self.add(container)
@@ -169,7 +169,7 @@ class Allocations:
         for key in (*names, *(key for path, writes in folders.items() for key in folder_keys(path, writes=writes))):
             _count_on_host(self.volumes, (container.environment_id, key), host_id, change)
         for name in (*names, *(path for path, writes in local_folders(launch).items() if writes)):
-            _count_on_host(self.volume_uses, host_id, (name, container.service_id or 0), change)
+            _count_on_host(self.data_by_host, host_id, (name, container.service_id or 0), change)
         if container.service_id is None or not is_global(launch.labels):
             user = (host_id, container.service_id or 0)
             for name in (*names, *(path for path, writes in folders.items() if writes)):

@@ -29,7 +29,7 @@ def left_uses(state: State, host: Host) -> set[VolumeUse]:
 
 def has_room(allocations: Allocations, host: Host, left: Set[VolumeUse], uses: Set[VolumeUse]) -> bool:
     """Whether a host with the `left_uses` `left` has all `uses` already, or stays within its limit with them."""
-    live = allocations.volume_uses.get(host.id, {}).keys()
+    live = allocations.data_by_host.get(host.id, {}).keys()
     if len(left) + len(live) + len(uses) <= MAX_VOLUME_USES:
         return True
     known = live | left
