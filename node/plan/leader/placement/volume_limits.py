@@ -24,6 +24,7 @@ class BelowVolumeLimit(Filter):
     """The host has room for the unit's named volumes and folders, or its service has them there already."""
 
     remedy = FREE_VOLUMES_ADVICE
+    remedy_is_safe = False
     uses: frozenset[VolumeUse]
     left_on: Callable[[int], Set[VolumeUse]] = field(compare=False)
     """Returns `left_uses` for a host id."""
