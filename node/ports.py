@@ -194,6 +194,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """Anonymous volumes that hold or may hold data: path in the container → name.  Known once it has started."""
     has_unwritten_volumes: bool = False
     """Whether the container has further anonymous volumes, which hold no data.  Known once it has started."""
+    has_untracked_volumes: bool = False
+    """Whether the state has no room for one of its own anonymous volumes. Only Corral 0.4 created such containers."""
     warning: str = ""
     """Which mounts lack the container's version of the project's files, and why."""
     host_volume: str = ""

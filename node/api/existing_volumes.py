@@ -31,8 +31,6 @@ from node.state.resources.volume_copies import (
     requested_host,
 )
 from node.state.resources.volumes import (
-    MAX_NAME,
-    MAX_TRACKED_MOUNTS,
     MOVE_LABEL,
     SHARED_SETTING,
     comparable_name,
@@ -41,17 +39,16 @@ from node.state.resources.volumes import (
     local_data,
     parent_folders,
     shared_folders,
-    untracked_source,
     writable_sources,
 )
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.bounds import MAX_VOLUMES
-from node.state.rules.databases import untracked_data_directory
 from node.state.rules.kept_data import unmounted_data
 from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
+from node.state.rules.untracked_data import untracked_in, untracked_losses
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
@@ -118,17 +115,17 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     the outcome tells which paths a host has.
 
     Raises ApiError if a host that could have the data is down or does not answer, if the data's home is
-    ambiguous or not the requested host, if a volume exists only in another spelling, or if a database's folder could
-    not be tracked.
+    ambiguous or not the requested host, if a volume exists only in another spelling, or if data could not be tracked.
     """
-    await _check_label_removals(call, command)
+    deployed = (unit for each in _commands_in(command) for unit in _units_in(call.state, each))
+    checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
+    await _check_upgrades(call, command)
     if call.state.feature_level < c.RecordVolumeHomes.SINCE:
         return
     shared = shared_folders(call.state.settings)
     wanted: dict[int, _Wanted] = {}
     highest: dict[tuple[int, str], tuple[bool, ...]] = {}
-    async for unit in with_checkpoints(unit for each in _commands_in(command) for unit in _units_in(call.state, each)):
-        _check_data_is_tracked(unit)
+    async for unit in with_checkpoints(checked):
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
@@ -155,11 +152,11 @@ def _fixed_data(unit: _Unit, names: Sequence[str]) -> Set[str]:
     return used - writable_sources(previous)
 
 
-async def _check_label_removals(call: Call, command: c.AnyCommand) -> None:
+async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
     """Raise ApiError if `command` removes `corral.move=always` from too many services with data.
 
     At feature level 4 the state can neither record where that data is nor refuse, so each one needs a confirmation.
-    That would cover all losses of the command, so the error names the others too.
+    So do `untracked_losses`. A confirmation covers all losses of the command, so the error names the others too.
     """
     count, losses = 0, list[str]()
     async for upgrade in with_checkpoints(_commands_in(command)):
@@ -171,6 +168,8 @@ async def _check_label_removals(call: Call, command: c.AnyCommand) -> None:
                 losses += unmounted_data(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
                 advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
                 losses += [f"{service.name} {data.warning}: {advice}"] if data.warning else []
+                untracked = untracked_losses(call.state, service, rows, next(_units_in(call.state, upgrade)).launches)
+                losses += [each async for each in with_checkpoints(untracked) if each]
     if losses:
         raise ApiError("InvalidOption", "; ".join(losses), field="abandonData")
     if count > MAX_LABEL_REMOVALS:
@@ -178,22 +177,11 @@ async def _check_label_removals(call: Call, command: c.AnyCommand) -> None:
         raise ApiError("MaxLimitExceeded", f"{detail}: deploy this change in several steps")
 
 
-def _check_data_is_tracked(unit: _Unit) -> None:
-    """Raise ApiError if data is in too many mounts, or a database reaches its own only through a system folder."""
-    if name := next(filter(None, map(untracked_source, unit.launches)), None):
-        raise ApiError(
-            "MaxLimitExceeded",
-            f"Corral keeps track of the first {MAX_TRACKED_MOUNTS} volumes and folders of a container, with names of up"
-            f" to {MAX_NAME} characters, so it would not back up {name[:MAX_NAME]}: list the writable ones first, or"
-            " mount a folder above them",
-        )
-    if folder := next(filter(None, map(untracked_data_directory, unit.launches)), None):
-        raise ApiError(
-            "InvalidOption",
-            f"a database would keep its data in {folder[:MAX_NAME]} through the mount of a system folder, which Corral"
-            " neither backs up nor protects from a second server: mount a volume or a folder of its own there; if the"
-            f" data is disposable, add the label {MOVE_LABEL}=always",
-        )
+def _check_data_is_tracked(unit: _Unit) -> _Unit:
+    """Return `unit`; raise ApiError if it would have data that the cluster cannot track."""
+    if data := untracked_in(unit.launches):
+        raise ApiError("InvalidOption", f"{data.describe(unit.path.strip('/') or 'the container')}: {data.advice}")
+    return unit
 
 
 async def _check_requested_host(call: Call, unit: _Unit, names: Sequence[str]) -> None:
@@ -270,9 +258,8 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            named = {each.name.lower() for each in command.sidekicks}
-            unchanged = (each for each in service.sidekicks if each.name.lower() not in named)
-            whole = replace(command, sidekicks=(*command.sidekicks, *unchanged))
+            by_name = {each.name.lower(): each for each in (*service.sidekicks, *command.sidekicks)}
+            whole = replace(command, sidekicks=tuple(by_name.values()))
             unit = _unit_of(state.stacks[service.stack_id], service.name, whole)
             yield unit._replace(previous=launches_of(service.launch, service.sidekicks))
         case c.CreateStack():

@@ -213,7 +213,7 @@ class LeaderLoop:
 
         The command gets its own entry: an earlier release applies that entry, and stops after it.
         """
-        commands = plan_feature_level(state, self._consensus.members)
+        commands = await in_slices(plan_feature_level(state, self._consensus.members))
         for command in commands:
             try:
                 await self._consensus.submit(command)

@@ -1,5 +1,6 @@
 """Parses Docker's list and inspect responses into EngineContainer.  Calls block, and raise the client's errors."""
 
+import posixpath
 from collections.abc import Mapping
 from datetime import datetime
 from pathlib import Path
@@ -20,6 +21,7 @@ from node.ports import (
     EngineError,
 )
 from node.runtime.untrusted_files import read_head
+from node.state.resources.slot_volumes import limit_anonymous_volumes
 
 NAME_LABEL = "io.rancher.container.name"
 MAX_HEALTH_OUTPUT = 200
@@ -97,9 +99,19 @@ def inspect_container(
         stop_timeout=found["Config"].get("StopTimeout"),
         anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
         has_unwritten_volumes=bool(unwritten),
+        has_untracked_volumes=_has_untracked_volumes(found, mounts),
         host_volume=find_host_volume(client, found),
     )
     return container, unwritten
+
+
+def _has_untracked_volumes(container: dict[str, Any], mounts: list[AnonymousMount]) -> bool:
+    """Volumes from `volumes_from` are left to their own containers."""
+    volumes = {each.path: each.name for each in mounts}
+    untracked = volumes.keys() - limit_anonymous_volumes(volumes).keys()
+    if container["HostConfig"].get("VolumesFrom"):
+        untracked.intersection_update(map(posixpath.normpath, container["Config"].get("Volumes") or ()))
+    return bool(untracked)
 
 
 def network_of(client: docker.APIClient, external_id: str, root: Path) -> ContainerNetwork:

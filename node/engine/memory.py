@@ -50,7 +50,7 @@ from node.ports import (
     VolumeCopier,
     address_taken_message,
 )
-from node.state.resources.slot_volumes import untracked_volume_error
+from node.state.resources.slot_volumes import limit_anonymous_volumes, untracked_volume_error
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
@@ -248,6 +248,7 @@ class MemoryEngine:
         if spec.replaces is None and (message := untracked_volume_error(spec.launch, spec.anonymous_volumes)):
             raise EngineError("invalid", message)
         external_id = f"{next(self._numbers):064x}"
+        mounts = self._mounts_for(spec, external_id)
         seen = EngineContainer(
             external_id=external_id,
             uuid=spec.launch.labels.get(UUID_LABEL, ""),
@@ -261,10 +262,11 @@ class MemoryEngine:
             started=None,
             finished=None,
             stop_timeout=spec.launch.stop_timeout,
+            has_untracked_volumes=limit_anonymous_volumes(mounts) != mounts,
         )
         for name in spec.launch.named_volumes:
             self.named_volumes.setdefault(name, EngineVolume(name, name not in spec.launch.volume_options, 0))
-        self._put(external_id, _MemoryContainer(spec, seen, self._mounts_for(spec, external_id)))
+        self._put(external_id, _MemoryContainer(spec, seen, mounts))
         return external_id
 
     def _mounts_for(self, spec: ContainerSpec, external_id: str) -> dict[str, str]:

@@ -311,3 +311,43 @@ def test_database_of_the_previous_release_keeps_what_it_inherits(previous: Insta
         database.wait_ready(home)
         assert database.sql(home, "SELECT pg_ls_dir('/dumps') FROM rows") == "monday"
         assert "suspended" not in cluster.node("h1", "problems", "--json", check=False)
+
+
+@pytest.mark.tier(4)
+def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: InstallDir, tmp_path: Path) -> None:
+    """A database writes through a mount of `/var/lib`, and another service has 17 unwritten anonymous volumes."""
+    variables = {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGUSER": "postgres", "PGDATA": "/host/pg"}
+    server = SERVER | {"volumes": ["/var/lib:/host"], "environment": variables}
+    files = SERVER | {"volumes": [f"/v{each}" for each in range(17)], "command": "sleep 900", "stop_signal": "KILL"}
+    with _running(previous, tmp_path) as installed:
+        cluster, lab, database = installed.cluster, installed.cluster.lab, Database(installed.cluster, "older")
+        lab.load("postgres", *HOSTS)
+        offer_libraries(installed)
+        lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps({"services": {"db": server, "files": files}}))
+        lab.exec("h1", [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml", "up", "-d"], timeout=PATIENCE)
+        database.wait_ready(home := database.home())
+        database.sql(home, "CREATE TABLE rows AS SELECT 7 AS n")
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+
+        def problems() -> str:
+            return cluster.node(next(each for each in HOSTS if each != home), "problems", "--json", check=False)
+
+        lab.cut(home)
+        eventually(lambda: "it has data there in /var/lib/pg" in problems(), "it waits for its host", timeout=120)
+        lab.heal()
+        eventually(lambda: "host-down" not in problems(), "the host is back", timeout=120)
+        assert "add the mount /var/lib/pg:/host/pg" in installed.upgrade("h1", "--finish").stderr
+        emptied = database.compose("up -d", db=server | {"volumes": ["data:/host/pg"]})
+        assert (emptied.returncode > 0, "without its data in /var/lib/pg" in emptied.stderr) == (True, True), (
+            emptied.stderr
+        )
+        database.compose(
+            "up -d", db=server | {"volumes": ["/var/lib:/host", "/var/lib/pg:/host/pg"]}
+        ).check_returncode()
+
+        assert "older/files keeps in any anonymous volumes" in installed.upgrade("h1", "--finish").stderr
+        cluster.node("h1", "service", "rm", "older/files", "--yes")
+        installed.upgrade("h1", "--finish").check_returncode()
+        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
+        database.wait_ready(home)
+        assert database.sql(home, "SELECT n FROM rows") == "7"

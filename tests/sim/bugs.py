@@ -284,8 +284,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "data in an anonymous volume ties no container",
         "node.plan.leader.placement.staying",
-        "    return next(iter(row.anonymous_volumes), None)",
-        "    return None",
+        "next(iter(row.anonymous_volumes), directory",
+        "next(iter(()), directory",
         SERVICES,
     ),
     Bug(
@@ -1735,6 +1735,20 @@ BUGS: tuple[Bug, ...] = (
         "node.plan.leader.placement.volume_homes",
         "yield SeveralCopies(name, hosts)",
         "yield from ()",
+        ("services",),
+    ),
+    Bug(
+        "database leaves the host with its untracked data",
+        "node.plan.leader.placement.staying",
+        "directory.on_host if directory else None",
+        "None",
+        ("services",),
+    ),
+    Bug(
+        "feature level rises despite untracked data",
+        "node.state.rules.untracked_data",
+        "is_older = state.feature_level < 5",
+        "is_older = False",
         ("services",),
     ),
     Bug(

@@ -15,6 +15,7 @@ from node import commands as c
 from node.capabilities.self_upgrade.plan import plan_own_upgrade
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Done, Wheel
+from node.plan.leader.builder import finish
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import MemberView
@@ -137,7 +138,7 @@ class SelfUpgradeStory:
                 self._check_turn(next(each for each in self.machines if each.id == step.host_id))
                 self.late.append(step)
             self._submit(step)
-        for command in plan_feature_level(self.state, members):
+        for command in finish(plan_feature_level(self.state, members)):
             self._submit(command)
 
     def _check_turn(self, machine: Machine) -> None:

@@ -19,10 +19,12 @@ from node.capabilities.redeploys.releases import plan_release
 from node.capabilities.redeploys.rollbacks import StackView
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
+from node.plan.leader.builder import finish
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import MAX_REMEMBERED
+from node.state.resources.volumes import MAX_REMEMBERED, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.untracked_data import why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done
 from tests.sim.cluster import run_seeded
@@ -132,6 +134,7 @@ class ServicesStory:
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
         chosen += [self._release_without_host, self._exclude_data] if self.kind == "global" else []
         chosen += [self._inherit_volume, self._remove_move_label] if self.kind in ("plain", "kept apart") else []
+        chosen += [self._track_older_database] if self.kind == "plain" else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -663,6 +666,28 @@ class ServicesStory:
         self._by_hand(provider, "removed")
         machine, _, later = await find_volume()
         self._require((machine.id, later) == (home.id, volume), "a container runs without the data that it inherits")
+        self._ask(c.RemoveService(id=service))
+
+    async def _track_older_database(self) -> None:
+        """A database in a system folder waits for its host, and holds feature level 4 until its folder is tracked."""
+        world, level = self.world, self.world.state.feature_level
+        self._begin(0, 1000, may_storm=False)
+        old = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", data_volumes=("/var:/v",), environment={"PGDATA": "/v/pg"})
+        world.state = replace(world.state, feature_level=4)
+        self._ask(c.CreateService(uuid="pg", stack_id=1, name="pg", launch=old, scale=1, start_on_create=True))
+        service = max(world.state.services)
+        await self._until(lambda: (service, 1) in self._serving(), "the older database does not run")
+        [home] = (row.host_id or 0 for row in world.rows() if row.service_id == service)
+        world.afflict(world.machines[home - 1], "without power", 90)
+        await self._wait(100)
+        self._require({row.host_id for row in world.rows() if row.service_id == service} == {home}, "it starts empty")
+        self._ask(c.UpgradeService(id=service, launch=replace(old, data_volumes=("/var/pg:/v/pg",))))
+        await self._until(lambda: world.state.services[service].state == "upgraded", "it is not upgraded")
+        self._require(bool(finish(why_data_holds_level(world.state))), "level 5 could roll back to untracked data")
+        self._ask(c.FinishUpgrade(id=service))
+        await self._until(lambda: not finish(why_data_holds_level(world.state)), "the level cannot rise")
+        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
+        self._require("/var/pg" in {each.name for each in data_on_host(world.state, home)}, "its data is not tracked")
         self._ask(c.RemoveService(id=service))
 
     async def _remove_move_label(self) -> None:

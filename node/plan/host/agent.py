@@ -55,8 +55,9 @@ from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.inherited_mounts import InheritedMounts
-from node.state.resources.slot_volumes import limit_anonymous_volumes
+from node.state.resources.slot_volumes import UNTRACKED_VOLUME_WARNING, limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
+from node.state.resources.volumes import may_lose_data
 from node.state.rules.privileges import PULL_LABEL
 from node.state.rules.single_writer import exclusive_volumes
 from node.state.tables.drains import as_enforced
@@ -756,11 +757,12 @@ def observe(
         message = f"unhealthy: {output or f'{check} fails'}"
     has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
     exit_code = there.exit_code if there.status == "exited" else None
+    untracked = UNTRACKED_VOLUME_WARNING if there.has_untracked_volumes and not may_lose_data(row.launch) else None
     return ContainerStatus(
         status="error" if has_failed else there.status,
         external_id=there.external_id,
         exit_code=NO_PROGRAM if has_failed and attempt.error_code == "no-program" else exit_code,
-        message="; ".join(filter(None, (message or warning, there.warning[:MAX_MESSAGE]))) or None,
+        message="; ".join(filter(None, (message or warning, there.warning[:MAX_MESSAGE], untracked))) or None,
         started=there.started,
         starts=count_starts(row, there),
         paused=there.is_paused,

@@ -8,12 +8,14 @@ from collections.abc import Iterable, Mapping
 
 from node.commands import RaiseFeatureLevel
 from node.model import Host, State
+from node.plan.leader.builder import Steps
 from node.ports import MemberView
 from node.state.rules.disposable_providers import why_level_waits
+from node.state.rules.untracked_data import why_data_holds_level
 from protocol.ids import NodeId
 
 
-def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> tuple[RaiseFeatureLevel, ...]:
+def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> Steps[tuple[RaiseFeatureLevel, ...]]:
     """Return the command that raises the feature level to the highest that all hosts support, or an empty tuple.
 
     The level stays while a host is missing from `members`, since that host may come back with an old release. It also
@@ -22,6 +24,8 @@ def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> tu
     hosts = [host for host in state.hosts.values() if host.removed is None]
     common = min((_level_of(host, members) for host in hosts), default=0)
     if common <= state.feature_level or state.cluster.is_level_held or why_level_waits(state):
+        return ()
+    if (yield from why_data_holds_level(state)):
         return ()
     return (RaiseFeatureLevel(level=common, hosts=tuple(host.id for host in hosts)),)
 
@@ -32,7 +36,7 @@ def explain_needed_level(state: State, members: Mapping[NodeId, MemberView], lev
     if not behind and state.cluster.is_level_held:
         return "this is new in a release that can still be rolled back: `node upgrade --finish` turns it on"
     if not behind:
-        return why_level_waits(state) or "this is new in a release that all hosts run since a moment ago: try again"
+        return why_level_waits(state) or "the new features are not on yet: see `node problems`, or try again"
     releases = sorted({members[host.node].version for host in behind if host.node in members})
     run = f"run{'s' if len(behind) == 1 else ''} release {_join(releases)}" if releases else "did not say which it runs"
     return (

@@ -24,6 +24,8 @@ MAX_ANONYMOUS = 16
 """Maximum anonymous volumes recorded per container; its image decides how many it has."""
 MAX_PATH = 1024
 """Maximum length of a recorded volume's mount path, in characters."""
+UNTRACKED_VOLUME_WARNING = "it has more anonymous volumes than Corral can track"
+"""Part of such a container's status message. A field of its own could not be reported below feature level 5."""
 
 
 def limit_anonymous_volumes(volumes: dict[str, str]) -> dict[str, str]:

@@ -6,6 +6,7 @@ The rules against a second server on the same data rest on this, for the cluster
 import re
 from collections.abc import Collection, Iterator, Mapping
 from posixpath import normpath
+from typing import NamedTuple
 
 from node.model import LaunchConfig
 from node.model.images import split_image
@@ -119,18 +120,34 @@ def _writable_mounts(launch: LaunchConfig, *, with_system: bool = False) -> dict
     return {target: name for name, target, writes in listed if writes}
 
 
-def untracked_data_directory(launch: LaunchConfig) -> str | None:
-    """Return the host's folder in which a database keeps its data, if it reaches that by mounting a system path.
+class DataDirectory(NamedTuple):
+    """A database's data directory that is in a mounted volume or folder."""
 
-    Mounts such as `/var/lib` do not count as data, so nothing would keep that server on its host, or a second one off.
-    """
+    in_container: str
+    source: str
+    """The volume or folder."""
+    on_host: str
+    """The `source`, followed by the directory's path within it."""
+
+
+def mounted_data_directory(launch: LaunchConfig) -> DataDirectory | None:
+    """Return the data directory of a container's database; None if it has no known one, or that is not mounted."""
     command = command_line(launch)
     kind = "postgres" if "PGDATA" in launch.environment else server_in(command) or database_kind(launch.image)
-    if kind is None or may_lose_data(launch):
+    if kind is None:
         return None
-    mounts = _writable_mounts(launch, with_system=True)
-    source, rest = locate_in_mounts(_configured_directory(kind, command, launch.environment), mounts) or ("", "")
-    return (source.rstrip("/") + rest or "/") if is_folder(source) and is_system_path(source) else None
+    path = _configured_directory(kind, command, launch.environment)
+    source, rest = locate_in_mounts(path, _writable_mounts(launch, with_system=True)) or ("", "")
+    return DataDirectory(path, source, source.rstrip("/") + rest or "/") if source else None
+
+
+def untracked_data_directory(launch: LaunchConfig) -> DataDirectory | None:
+    """Return the data directory of a database that reaches it by mounting a system path.
+
+    Mounts such as `/var/lib` do not count as data, so they are neither recorded nor backed up.
+    """
+    found = mounted_data_directory(launch) if launch.data_volumes and not may_lose_data(launch) else None
+    return found if found and is_folder(found.source) and is_system_path(found.source) else None
 
 
 def locate_in_mounts(path: str, mounts: Mapping[str, str]) -> tuple[str, str] | None:

@@ -308,7 +308,7 @@ async def test_database_may_not_keep_its_data_below_a_mounted_system_folder(
     launch: dict[str, Any], refused_folder: str | None
 ) -> None:
     answer = await Site().create(**launch)
-    is_named = f"its data in {refused_folder} " in str(answer.body)
+    is_named = f"keeps in {refused_folder} " in str(answer.body)
     assert (answer.status, is_named) == ((422, True) if refused_folder else (201, False))
 
 
@@ -446,4 +446,4 @@ async def test_global_reader_hides_no_existing_data_from_a_global_writer() -> No
 @pytest.mark.parametrize(("access", "is_refused"), [("rw", True), ("ro", False)])
 async def test_writable_folder_whose_path_is_too_long_to_track_is_refused(access: str, is_refused: bool) -> None:
     answer = await Site().create(dataVolumes=[f"{'/srv' * 64}:/data:{access}"])
-    assert (answer.status != 201, "would not back up" in str(answer.body)) == (is_refused, is_refused)
+    assert (answer.status != 201, "neither back up" in str(answer.body)) == (is_refused, is_refused)

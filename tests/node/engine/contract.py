@@ -87,12 +87,16 @@ class EngineContract:
 
     async def test_anonymous_volume_that_a_successor_would_not_get_is_refused(self, engine: Engine, image: str) -> None:
         most = tuple(f"/data{each}" for each in range(MAX_ANONYMOUS))
-        await engine.remove(await engine.create(self.spec(image, said={"data_volumes": most})))
         spec = self.spec(image, said={"data_volumes": (*most, "/last")})
         with pytest.raises(EngineError, match="without the data in /last"):
             await engine.create(spec)
         spec.launch.labels[MOVE_LABEL] = "always"
-        await engine.remove(await engine.create(spec))
+        for each, is_untracked in ((self.spec(image, said={"data_volumes": most}), False), (spec, True)):
+            await engine.start(external_id := await engine.create(each))  # Only then are its volumes inspected.
+            found = await self.find(engine, external_id)
+            await engine.remove(external_id)
+            assert found is not None
+            assert found.has_untracked_volumes == is_untracked
 
     async def test_containers_that_run_are_found_without_the_engine(self, engine: Engine, image: str) -> None:
         await engine.ping()

@@ -19,6 +19,7 @@ from node.state.resources.volumes import (
     shared_folders,
 )
 from node.state.rules.affinity import is_global
+from node.state.rules.databases import untracked_data_directory
 from node.state.units import resolve_sidekick_name, unit_dependencies
 
 
@@ -140,4 +141,5 @@ def _local_data(row: Container, shared: Collection[str]) -> str | None:
     for name, writes in read_mounts(row.launch.data_volumes):
         if (writes and not is_within(name, shared)) if is_folder(name) else not is_on_network(row.launch, name):
             return name
-    return next(iter(row.anonymous_volumes), None)
+    directory = untracked_data_directory(row.launch)
+    return next(iter(row.anonymous_volumes), directory.on_host if directory else None)

@@ -42,7 +42,7 @@ async def test_data_in_more_mounts_than_are_tracked_is_refused(prefix: str) -> N
     mounts = [*(f"{prefix}{each}:/{each}:ro" for each in range(64)), f"{prefix}db:/db"]
     client = Client(with_database(), is_local=True)
     answer = await client.post("/v1/projects/1a5/containers", {"imageUuid": "docker:a", "dataVolumes": mounts})
-    assert f"would not back up {prefix}db" in answer.body["detail"]
+    assert f"keeps in {prefix}db" in answer.body["detail"]
 
 
 async def test_restore_of_a_part_needs_consent_also_if_another_writer_splits_the_group() -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from node.commands import AdmitHost, AnyCommand, RaiseFeatureLevel, RemoveHost
 from node.model import Refused, State
+from node.plan.leader.builder import finish
 from node.plan.leader.features import explain_needed_level, plan_feature_level
 from node.ports import MemberView
 from node.state import apply
@@ -20,6 +21,10 @@ def why_refused(state: State, command: AnyCommand) -> str:
     result = apply(state, command, at=1000).result
     assert isinstance(result, Refused)
     return result.message
+
+
+def level_commands(state: State, members: dict[NodeId, MemberView]) -> tuple[RaiseFeatureLevel, ...]:
+    return finish(plan_feature_level(state, members))
 
 
 def heard(*levels: int) -> dict[NodeId, MemberView]:
@@ -41,22 +46,22 @@ def heard(*levels: int) -> dict[NodeId, MemberView]:
 
 
 def test_level_rises_to_the_highest_that_all_hosts_know() -> None:
-    assert plan_feature_level(early(3), heard(4, 3, 5)) == (RaiseFeatureLevel(level=3, hosts=(1, 2, 3)),)
+    assert level_commands(early(3), heard(4, 3, 5)) == (RaiseFeatureLevel(level=3, hosts=(1, 2, 3)),)
 
 
 @pytest.mark.parametrize("levels", [(2, 1, 2), (2, 2), (1, 1, 1), (0, 0, 0)])
 def test_level_stays_while_a_host_knows_no_higher_one_or_is_not_heard_of(levels: tuple[int, ...]) -> None:
-    assert plan_feature_level(early(3), heard(*levels)) == ()
+    assert level_commands(early(3), heard(*levels)) == ()
 
 
 def test_removed_host_holds_nothing_back() -> None:
     state = done(early(3), RemoveHost(id=3))
-    assert plan_feature_level(state, heard(2, 2)) == (RaiseFeatureLevel(level=2, hosts=(1, 2)),)
+    assert level_commands(state, heard(2, 2)) == (RaiseFeatureLevel(level=2, hosts=(1, 2)),)
 
 
 def test_level_never_falls() -> None:
     state = raised(early(2), 3)
-    assert plan_feature_level(state, heard(2, 2)) == ()
+    assert level_commands(state, heard(2, 2)) == ()
     assert "is 3 already" in why_refused(state, RaiseFeatureLevel(level=2, hosts=(1, 2)))
 
 
@@ -65,7 +70,7 @@ def raised(state: State, level: int) -> State:
 
 
 def test_level_does_not_rise_past_a_host_that_joined_meanwhile() -> None:
-    (command,) = plan_feature_level(early(2), heard(2, 2))
+    (command,) = level_commands(early(2), heard(2, 2))
     assert "other hosts" in why_refused(early(3), command)
 
 

@@ -8,14 +8,14 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.monitoring.plan.problems.services import notices_of_suspended_labels
 from node.model import Refused, Sidekick, State
-from node.plan.leader.features import explain_needed_level, plan_feature_level
+from node.plan.leader.features import explain_needed_level
 from node.state import apply
 from node.state.resources.volumes import data_on_host
 from node.state.tables.volume_moves import SUSPENSION_BATCH
 from tests.fakes.states import carried_out, done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import NOW, live, planned
 from tests.node.plan.leader.services.test_recovery import settled
-from tests.node.plan.leader.test_features import heard
+from tests.node.plan.leader.test_features import heard, level_commands
 
 WRITER = launch(data_volumes_from_launch_configs=("files",))
 CONSENTING = replace(WRITER, labels={"corral.volumes_from": "disposable"})
@@ -63,17 +63,17 @@ def test_drain_right_after_the_level_has_risen_moves_nothing() -> None:
 def test_level_waits_for_an_upgrade(label: str | None, end: c.SingleCommand) -> None:
     upgrade = c.UpgradeService(id=1, launch=replace(WRITER, command=("new",)), sidekicks=provider(label))
     state = settled(done(older_service(), upgrade))
-    assert not plan_feature_level(state, UPGRADED)
+    assert not level_commands(state, UPGRADED)
     assert "node service finish shop/web" in explain_needed_level(state, UPGRADED, 5)
     assert any(notices_of_suspended_labels(state))
-    assert plan_feature_level(settled(done(state, end)), UPGRADED) == (RAISE,)
+    assert level_commands(settled(done(state, end)), UPGRADED) == (RAISE,)
 
 
 def test_level_waits_for_a_move() -> None:
     state = older_service()
     state = planned(done(state, c.DrainHost(id=live(state)[0].host_id or 0)), Random(9))
-    assert not plan_feature_level(state, UPGRADED)
-    assert plan_feature_level(settled(state), UPGRADED) == (RAISE,)
+    assert not level_commands(state, UPGRADED)
+    assert level_commands(settled(state), UPGRADED) == (RAISE,)
 
 
 def test_advice_ends_the_move_of_a_stopped_service() -> None:
@@ -82,7 +82,7 @@ def test_advice_ends_the_move_of_a_stopped_service() -> None:
     state = settled(done(planned(done(state, c.DrainHost(id=home)), Random(9)), c.DeactivateService(id=1)))
     new = int(explain_needed_level(state, UPGRADED, 5).partition("container rm 1i")[2].rstrip("`"))
     state = settled(done(state, c.SetContainerDesired(id=new, desired="removed", why="")))
-    assert ({row.host_id for row in live(state)}, plan_feature_level(state, UPGRADED)) == ({home}, (RAISE,))
+    assert ({row.host_id for row in live(state)}, level_commands(state, UPGRADED)) == ({home}, (RAISE,))
 
 
 @pytest.mark.parametrize("mounts", [("data:/data",), ("/srv/data:/data",), ()])
@@ -104,13 +104,13 @@ def test_container_does_not_return_to_a_copy_from_before_the_label(mounts: tuple
     ):
         state = settled(done(state, command))
     for name in (each.partition(":")[0] for each in mounts):
-        assert not plan_feature_level(state, UPGRADED)
+        assert not level_commands(state, UPGRADED)
         assert f"node volume rm h{first}:{name}" in explain_needed_level(state, UPGRADED, 5)
         back = done(state, c.UpgradeService(id=1, launch=WRITER, sidekicks=provider(None, mounts)))
         back = settled(done(settled(back), c.FinishUpgrade(id=1)))
-        assert ({row.host_id for row in live(back)}, plan_feature_level(back, UPGRADED)) == ({first}, (RAISE,))
+        assert ({row.host_id for row in live(back)}, level_commands(back, UPGRADED)) == ({first}, (RAISE,))
         state = done(state, c.ForgetVolume(host_id=first, name=name))
-    before = write(settled(done(state, *plan_feature_level(state, UPGRADED))))
+    before = write(settled(done(state, *level_commands(state, UPGRADED))))
     state = done(before, c.SetContainerDesired(id=live(before)[0].id, desired="removed", why=""))
     after = settled(carried_out(state, at=NOW))
     old, new = ([(row.host_id, row.anonymous_volumes) for row in live(each)] for each in (before, after))
@@ -123,16 +123,16 @@ def test_container_does_not_return_to_a_copy_from_before_the_label(mounts: tuple
 def test_level_waits_for_any_unused_copy_but_never_advises_deleting_the_only_one(owner: int, scale: int) -> None:
     state = older_service(scale)
     state = replace(state, hosts={**state.hosts, 3: replace(state.hosts[3], volumes=(("data", owner),))})
-    assert not plan_feature_level(state, UPGRADED)
+    assert not level_commands(state, UPGRADED)
     assert ("volume rm" in explain_needed_level(state, UPGRADED, 5)) == bool(scale)
     consented = settled(done(state, c.UpgradeService(id=1, launch=CONSENTING)))
-    assert plan_feature_level(settled(done(consented, c.FinishUpgrade(id=1))), UPGRADED) == (RAISE,)
+    assert level_commands(settled(done(consented, c.FinishUpgrade(id=1))), UPGRADED) == (RAISE,)
 
 
 def test_level_does_not_wait_for_other_services() -> None:
     state = settled(with_service(older_service(), "other"))
     state = done(state, c.UpgradeService(id=2, launch=launch(command=("new",))))
-    assert plan_feature_level(state, UPGRADED) == (RAISE,)
+    assert level_commands(state, UPGRADED) == (RAISE,)
 
 
 def test_upgrade_that_overtakes_the_suspension_does_not_roll_back_to_the_label() -> None:

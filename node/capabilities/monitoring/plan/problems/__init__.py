@@ -51,6 +51,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         cluster.problems_of_receivers(state),
         cluster.problems_of_volume_backups(state, now),
         cluster.notices_of_unscheduled_data(state),
+        services.problems_of_untracked_data(state),
         services.notices_of_suspended_labels(state),
         shared_data.notices_of_shared_data(state),
     ):

@@ -25,6 +25,7 @@ from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
 from node.state.rules.disposable_providers import endangers_data, explain_suspension, level_blockers
+from node.state.rules.untracked_data import explain_untracked, find_untracked_data
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
@@ -340,6 +341,28 @@ def _describe(row: Container) -> str:
         return f"{row.title} is {'paused' if seen.paused else f'not healthy: {unhealthy_reason(row)}'}"
     reason = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
     return f"{row.title}: {seen.message or reason or 'it is not ready after a long time'}"
+
+
+def problems_of_untracked_data(state: State) -> Iterator[Problem | None]:
+    """Yield a warning for each service or stand-alone container with data that is not tracked; None is a pause."""
+
+    def warning(owner: Service | Container, what: str, advice: str) -> Problem:
+        if isinstance(owner, Service):
+            subject = ProblemSubject("service", owner.id, _name_of(state, owner))
+        else:
+            subject = ProblemSubject("container", owner.id, owner.title)
+        return Problem(
+            key=f"untracked-{subject.type}-{subject.id}",
+            kind="untracked-data",
+            severity="warning",
+            environment_id=owner.environment_id,
+            subject=subject,
+            what=what,
+            since=owner.created,
+            advice=advice,
+        )
+
+    return (warning(each[0], *explain_untracked(state, *each)) if each else None for each in find_untracked_data(state))
 
 
 def notices_of_suspended_labels(state: State) -> Iterator[Problem | None]:

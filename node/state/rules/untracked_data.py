@@ -1,0 +1,158 @@
+"""Finds data that the cluster cannot track, and so can neither back up nor bring containers back to. Pure.
+
+That is data in a mount beyond the limits on their number and length, or a database's in a mounted system folder. The
+API refuses such configs, and hosts refuse such containers. Those that Corral 0.4 has created keep the cluster below
+feature level 5 until a user has changed them, so the rules of that level need no exception for them.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Generator, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from node.model import Container, Host, LaunchConfig, Service, State
+from node.state.resources.inherited_mounts import effective_launches, unit_by_name
+from node.state.resources.neighbours import path_of
+from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
+from node.state.resources.volume_copies import follows_data, names_host
+from node.state.resources.volumes import (
+    MAX_NAME,
+    MAX_TRACKED_MOUNTS,
+    MOVE_LABEL,
+    anonymous_data,
+    is_system_path,
+    may_lose_data,
+    service_exists,
+    untracked_source,
+)
+from node.state.rules.databases import mounted_data_directory, untracked_data_directory
+from node.state.rules.disposable_providers import with_suspended_labels
+
+
+class UntrackedData(NamedTuple):
+    """A description of untracked data, for messages."""
+
+    place: str
+    remedy: str
+
+    def describe(self, owner: str) -> str:
+        """Say what is wrong with the service or container named `owner`."""
+        return f"Corral can neither back up nor protect what {owner} keeps in {self.place}"
+
+    @property
+    def advice(self) -> str:
+        """The `remedy`, and how to give the data up instead."""
+        return f"{self.remedy}; if all its data is disposable, add the label {MOVE_LABEL}=always"
+
+
+_ANONYMOUS = UntrackedData(
+    f"any anonymous volumes after the first {MAX_ANONYMOUS}",
+    f"copy their files to named volumes, and mount those until fewer than {MAX_ANONYMOUS} anonymous ones remain",
+)
+
+
+def untracked_in(launches: Iterable[LaunchConfig]) -> UntrackedData | None:
+    """Return the first untracked data in the effective configs of a unit, or None."""
+    for launch in (each for each in launches if each.data_volumes):
+        if name := untracked_source(launch):
+            limits = f"the first {MAX_TRACKED_MOUNTS} volumes and folders, with names of up to {MAX_NAME} characters"
+            remedy = f"it tracks {limits}, so list the writable ones first, or mount a folder above them"
+            return UntrackedData(name[:MAX_NAME], remedy)
+        if directory := untracked_data_directory(launch):
+            folder, target = directory.on_host[:MAX_NAME], directory.in_container[:MAX_NAME]
+            remedy = f"add the mount {folder}:{target}"
+            if is_system_path(folder):
+                remedy = f"mount a volume or a folder of its own at {target}, and copy any existing files there"
+            return UntrackedData(f"{folder} through the mount of a system folder", remedy)
+    return None
+
+
+def find_untracked_data(state: State) -> Iterator[tuple[Service | Container, UntrackedData] | None]:
+    """Yield the services and containers with untracked data, some repeatedly; None lets other tasks run."""
+    is_older = state.feature_level < 5
+    for service in (each for each in state.services.values() if each.removed is None) if is_older else ():
+        data = _of_service(service)
+        yield (service, data) if data else None
+    for host in state.hosts.values() if is_older else ():
+        yield from ((state.services[each], _ANONYMOUS) for each in _services_with_full_slots(state, host))
+        yield None
+    for row in state.containers.values():
+        if row.desired != "removed" and (is_older or _has_warning(row)):
+            data = _of_container(state, row)
+            yield (state.services.get(row.service_id or 0, row), data) if data else None
+
+
+def explain_untracked(state: State, owner: Service | Container, data: UntrackedData) -> tuple[str, str]:
+    """Return a description and advice for an item of `find_untracked_data`."""
+    name = owner.title if isinstance(owner, Container) else path_of(state, owner.id)
+    what = data.describe(name) + (", and the features of this release wait for that" if state.feature_level < 5 else "")
+    if isinstance(owner, Container):
+        return what, f"create it again on its host: {data.advice}"
+    return what, data.advice + (f"; then run `node service finish {name}`" if owner.upgrade else "")
+
+
+def why_data_holds_level(state: State) -> Generator[None, None, str | None]:
+    """Return an error message if untracked data keeps the feature level below 5. Yields to let other tasks run."""
+    for found in find_untracked_data(state) if state.feature_level < 5 else ():
+        if found:
+            return ": ".join(explain_untracked(state, *found))
+        yield
+    return None
+
+
+def untracked_losses(
+    state: State, old: Service, rows: Collection[Container], new: Sequence[LaunchConfig]
+) -> Iterator[str | None]:
+    """Yield a refusal for each way in which an upgrade could leave untracked data behind; None lets other tasks run.
+
+    `rows` are the containers of the service `old`, and `new` are its next effective configs, in the same order.
+    """
+    start = f"{old.name} may start without its data in"
+    for before, after in zip(effective_launches(old.launch, old.sidekicks), new, strict=False):
+        if may_lose_data(after) or not (data := untracked_in([before])):
+            continue
+        was, will_be = untracked_data_directory(before), mounted_data_directory(after)
+        if was and (will_be is None or will_be.on_host != was.on_host):
+            yield f"{start} {was.on_host[:MAX_NAME]}: keep that folder, or copy its files and confirm this"
+        if follows_data(new) and not names_host(new) and not any(row.seen.status == "running" for row in rows):
+            yield f"{start} {data.place}, as it does not run: pin it to the host with that data, or confirm this"
+    has_more = any(_may_have_more_volumes(row) for row in rows if row.desired != "removed")
+    for host in state.hosts.values():
+        has_more |= old.id in _services_with_full_slots(state, host)
+        yield None
+    if has_more and not all(map(may_lose_data, new)):
+        yield f"{start} {_ANONYMOUS.place}: copy their files to named volumes, and confirm this"
+
+
+def _of_service(service: Service) -> UntrackedData | None:
+    """Check the configs that a service has or can roll back to, with the labels that they get at feature level 5."""
+    service = with_suspended_labels(service) if service.sidekicks else service
+    upgrade = service.upgrade
+    previous = effective_launches(upgrade.previous, upgrade.previous_sidekicks) if upgrade else ()
+    return untracked_in((*effective_launches(service.launch, service.sidekicks), *previous))
+
+
+def _of_container(state: State, row: Container) -> UntrackedData | None:
+    service = state.services.get(row.service_id or 0)
+    if _may_have_more_volumes(row):
+        return _ANONYMOUS
+    return untracked_in([row.launch]) if service is None or service.upgrade else None
+
+
+def _may_have_more_volumes(row: Container) -> bool:
+    """A full list counts too, since a host with Corral 0.4 cuts it without a warning."""
+    return len(anonymous_data(row)) >= MAX_ANONYMOUS or _has_warning(row)
+
+
+def _has_warning(row: Container) -> bool:
+    return UNTRACKED_VOLUME_WARNING in (row.seen.message or "")
+
+
+def _services_with_full_slots(state: State, host: Host) -> set[int]:
+    """Return the ids of the services whose next container would get MAX_ANONYMOUS volumes that were left on a host."""
+    counts = Counter[tuple[int, int, str]]()
+    for left in host.anonymous_volumes if host.removed is None else ():
+        if service_exists(state, left.service_id):
+            service = state.services[left.service_id]
+            launch = unit_by_name(service.launch, service.sidekicks).get(left.sidekick, service.launch)
+            counts[service.id, left.number, left.sidekick] += inherits_volume(launch, left.path)
+    return {service_id for (service_id, _, _), count in counts.items() if count >= MAX_ANONYMOUS}

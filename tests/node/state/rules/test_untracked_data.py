@@ -1,0 +1,113 @@
+"""Nothing with untracked data reaches feature level 5, and the upgrade that mends it loses nothing unasked."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from node import commands as c
+from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
+from node.model import LaunchConfig, Sidekick, State
+from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING
+from node.state.resources.volumes import MAX_NAME, MAX_TRACKED_MOUNTS, data_on_host
+from node.state.rules.affinity import pinned_to
+from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
+from tests.node.api.test_existing_volumes import PROJECT, Site
+from tests.node.plan.leader.placement.test_volume_homes import after, hosts
+from tests.node.plan.leader.test_features import heard, level_commands
+
+DOWN = c.UpdateService(id=1, scale=0)
+DISPOSABLE = {"corral.move": "always"}
+READ = tuple(f"v{each}:/v{each}:ro" for each in range(MAX_TRACKED_MOUNTS))
+SYSTEM, OWN = ("/var/lib:/var/lib",), ("/var/lib/mysql:/var/lib/mysql",)
+KINDS = {
+    "system folder": (SYSTEM, OWN),
+    "long path": ((f"/srv/{'a' * MAX_NAME}:/data",), ("/srv:/srv",)),
+    "late mount": ((*READ, "db:/data"), ("db:/data", *READ)),
+}
+"""The mounts with untracked data, and those that the advice leads to."""
+
+
+def server(mounts: tuple[str, ...], **more: Any) -> LaunchConfig:
+    return LaunchConfig(image_uuid="docker:mysql", data_volumes=mounts, **more)
+
+
+def older(config: LaunchConfig, **more: Any) -> State:
+    return after(with_service(with_stack(grown(feature_level=4)), launch=config, scale=1, **more))
+
+
+def is_held(state: State) -> bool:
+    """Return whether the level waits, which the problem list must then explain."""
+    waits = not level_commands(state, heard(5, 5, 5))
+    assert any(problems_of_untracked_data(state)) == waits
+    return waits
+
+
+def reported(state: State, **status: Any) -> State:
+    seen = c.Observation(container_id=1, seen=replace(state.containers[1].seen, **status))
+    return done(state, c.ReportContainers(node=node_id(1), observations=(seen,)))
+
+
+async def asks_first(state: State, mounts: tuple[str, ...], labels: dict[str, str] | None = None) -> bool:
+    """Return whether an upgrade to these mounts needs a confirmation, which must then be enough."""
+    config = {"imageUuid": "docker:mysql", "dataVolumes": mounts, "labels": labels or {}}
+    statuses = []
+    for is_confirmed in (False, True):
+        body = {"inServiceStrategy": {"launchConfig": config, "abandonData": is_confirmed}}
+        statuses.append((await Site(state=state).client.post(f"{PROJECT}/services/1s1?action=upgrade", body)).status)
+    assert statuses in ([202, 202], [422, 202])
+    return statuses[0] == 422
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_level_waits_until_the_data_is_tracked_on_its_host(kind: str) -> None:
+    old, new = map(server, KINDS[kind])
+    state, upgrade = older(old), c.UpgradeService(id=1, launch=new, abandon_data=True)
+    for commands in ((), (DOWN,), (upgrade,), (upgrade, c.RollBackUpgrade(id=1))):
+        assert is_held(after(state, *commands))
+    assert hosts(after(state, c.DrainHost(id=1))) == [1]
+    mended = after(state, upgrade, c.FinishUpgrade(id=1))
+    assert not is_held(mended)
+    assert new.data_volumes[0].partition(":")[0] in {each.name for each in data_on_host(mended, 1)}
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_level_waits_for_any_user_of_the_data_unless_that_is_given_up(kind: str) -> None:
+    config = server(KINDS[kind][0])
+    assert is_held(after(older(launch()), c.CreateContainer(uuid="a", environment_id=5, name="a", launch=config)))
+    heir, files = server((), data_volumes_from_launch_configs=("files",)), launch(data_volumes=config.data_volumes)
+    assert is_held(older(heir, sidekicks=(Sidekick(name="files", launch=replace(files, labels=DISPOSABLE)),)))
+    assert not is_held(older(replace(config, labels=DISPOSABLE)))
+    assert not is_held(after(older(config), c.RemoveService(id=1)))
+
+
+@pytest.mark.parametrize("count", [MAX_ANONYMOUS - 1, MAX_ANONYMOUS + 1])
+@pytest.mark.parametrize("scale", [0, 1])
+async def test_full_list_of_anonymous_volumes_may_have_been_cut(count: int, scale: int) -> None:
+    state = reported(older(launch()), anonymous_volumes={f"/v{each}": f"volume{each}" for each in range(count)})
+    state = after(state, replace(DOWN, scale=scale))
+    assert is_held(state) == await asks_first(state, ()) == (count > MAX_ANONYMOUS)
+    named = c.UpgradeService(id=1, launch=launch(data_volumes=("named:/v0",)), abandon_data=True)
+    assert not is_held(after(state, named, c.FinishUpgrade(id=1)))
+
+
+def test_warning_of_a_host_is_a_problem_at_any_level() -> None:
+    state = reported(older(launch()), message=f"unhealthy; {UNTRACKED_VOLUME_WARNING}")
+    assert is_held(state)
+    assert any(problems_of_untracked_data(replace(state, feature_level=5)))
+
+
+async def test_upgrade_asks_unless_it_keeps_the_folder_and_the_host() -> None:
+    state = older(server(SYSTEM))
+    assert not await asks_first(state, OWN)
+    assert not await asks_first(state, SYSTEM, DISPOSABLE)
+    assert await asks_first(state, ())
+    assert await asks_first(state, ("db:/var/lib/mysql",))
+    assert await asks_first(after(state, DOWN), OWN)
+    assert not await asks_first(after(state, DOWN), OWN, pinned_to("h1", {}))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_no_new_service_can_hold_the_level(kind: str) -> None:
+    answer = await Site(state=older(launch())).create(imageUuid="docker:mysql", dataVolumes=KINDS[kind][0])
+    assert (answer.status, "neither back up" in str(answer.body)) == (422, True)
