@@ -87,9 +87,9 @@ class _Unit(NamedTuple):
 
     def priorities(self, names: Iterable[str]) -> dict[str, tuple[bool, ...]]:
         """Map each of the volumes or folders `names` to a key that is greatest for the unit which decides its home."""
-        mode = self.follows_data, self.is_global, not has_data_per_host(self.launches, self.path)
-        written, is_pinned = writable_sources(self.launches), names_host(self.launches)
-        return {name: (*mode, name in written, is_pinned) for name in names}
+        mode, written = (self.follows_data, self.is_global), writable_sources(self.launches)
+        choice = has_data_per_host(self.launches, self.path), names_host(self.launches)
+        return {name: (*mode, name in written, *choice) for name in names}
 
 
 class _Wanted(NamedTuple):
@@ -438,7 +438,8 @@ def _pick_homes(name: str, unit: _Unit, found: Sequence[Host], homes: Mapping[st
             f" choose that host, as with `node compose up --on {found[0].name}`, or copy the data; to start empty,"
             f" {start_empty}",
         )
-    if len(found) > 1 and not names_host(unit.launches) and not has_data_per_host(unit.launches, unit.path):
+    takes_several = len(allowed) > 1 and has_data_per_host(unit.launches, unit.path)
+    if len(found) > 1 and not names_host(unit.launches) and not takes_several:
         advice = f"remove the wrong copies with `docker volume rm {name}`, or {_PIN}"
         if is_folder(name):
             advice = f"{_PIN}; add `:ro` if it is only read; list it in the setting {SHARED_SETTING} if hosts share it"

@@ -92,20 +92,31 @@ async def test_host_rules_and_other_data_choose_no_copy(access: str, labels: dic
 
 
 @pytest.mark.parametrize("other", ["a", "z"])
-@pytest.mark.parametrize("is_per_host", [False, True])
-async def test_writer_chooses_the_copy_for_its_stack(other: str, is_per_host: bool) -> None:
-    pin = pinned_to("h3", {})
+async def test_writer_chooses_the_copies_for_its_stack(other: str) -> None:
+    pin, per_host = pinned_to("h3", {}), {"corral.volumes": "per-host"}
 
-    async def deploy(own: dict[str, str], others: dict[str, str]) -> int:
-        others = others | ({"corral.volumes": "per-host"} if is_per_host else {})
+    async def homes(own: dict[str, str], others: dict[str, str], access: str = "ro") -> list[int]:
         services = {
             "db": {"image": "postgres", "volumes": ["db:/data"], "labels": own},
-            other: {"image": "agent", "volumes": ["db:/data" if is_per_host else "db:/data:ro"], "labels": others},
+            other: {"image": "agent", "volumes": [f"db:/data:{access}"], "labels": others},
         }
-        body = {"name": "other", "dockerCompose": json.dumps(services, sort_keys=True)}
-        return (await Site(2, 3).client.post(f"{PROJECT}/environments", body)).status
+        site, body = Site(2, 3), {"name": "other", "dockerCompose": json.dumps(services, sort_keys=True)}
+        site.replica.apply(c.UpdateHost(id=3, labels={"disk": "ssd"}))
+        answer = await site.client.post(f"{PROJECT}/environments", body)
+        recorded = [host.id for host in site.replica.state.hosts.values() if host.volumes]
+        assert answer.status == (201 if recorded else 409)
+        return recorded
 
-    assert (await deploy({}, pin), await deploy(pin, {})) == (409, 201)
+    assert await homes({}, pin) == await homes({}, per_host | {HOST_LABEL: "disk=ssd"}, "rw") == []
+    assert await homes(pin, {}) == await homes(pin, {}, "rw") == [3]
+    assert await homes(per_host, {}) == await homes(per_host, pin) == await homes(per_host, pin, "rw") == [2, 3]
+
+
+async def test_rule_against_its_own_containers_chooses_no_copy_for_a_single_replica() -> None:
+    site = Site(2, 3)
+    rule = {"io.rancher.scheduler.affinity:container_label_ne": "io.rancher.stack_service.name=shop/db"}
+    assert ((await site.create(labels=rule)).status, site.placed_on()) == (201, [])
+    assert hosts(after(site.replica.state, c.UpdateService(id=1, scale=2))) == [2, 3]
 
 
 async def test_data_per_host_takes_every_copy() -> None:

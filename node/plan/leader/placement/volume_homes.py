@@ -37,7 +37,7 @@ from node.state.resources.volumes import (
     writable_sources,
 )
 from node.state.rules.affinity import is_global
-from node.state.rules.single_writer import VOLUMES_LABEL, has_data_per_host
+from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -185,12 +185,12 @@ class VolumeHomes:
             linked = ((name, service.id) for service in self._linked(names) for name in self._names(_launches(service)))
             best = ((name, self._best(name, self._homes(name), user)) for name, user in linked)
             return tuple(islice((_volume_filter(name, homes) for name, homes in best if homes), 1))
-        found: list[Filter] = []
         if not spreads:
             known = {name: self._best(name, homes, service_id) for name, homes in known.items()}
             if known.keys().isdisjoint(name for each in launches for name in local_data(each)):
                 known = {name: self._copies.nearest_to_writers(name, homes) for name, homes in known.items()}
-            found += () if names_host(launches) else self._undecided(launches, known, service_id)
+        choices = self._first_choices(launches, known, service_id) if spreads else known
+        found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
             if vacant and not in_place:
@@ -292,6 +292,14 @@ class VolumeHomes:
 
     def _replicas(self, service_id: int | None) -> int:
         return 1 if service_id is None else max(1, self._state.services[service_id].scale)
+
+    def _first_choices(
+        self, launches: Sequence[LaunchConfig], known: Mapping[str, frozenset[int]], service_id: int | None
+    ) -> dict[str, frozenset[int]]:
+        """Return the `_best` homes of the unused data of a single replica that only a rule gives data per host."""
+        if declares_per_host(launches) or self._replicas(service_id) > 1:
+            return {}
+        return {name: self._best(name, known[name], service_id) for name in known if not self._own(name, service_id)}
 
     def _undecided(
         self, launches: Sequence[LaunchConfig], best: Mapping[str, frozenset[int]], service_id: int | None
