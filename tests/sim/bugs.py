@@ -1739,9 +1739,9 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "database leaves the host with its untracked data",
-        "node.plan.leader.placement.staying",
-        "directory.on_host if directory else None",
-        "None",
+        "node.plan.leader.placement.untracked_homes",
+        "return None if host.id in self.hosts else",
+        "return None if True else",
         ("services",),
     ),
     Bug(

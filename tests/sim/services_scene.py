@@ -680,6 +680,11 @@ class ServicesStory:
         [home] = (row.host_id or 0 for row in world.rows() if row.service_id == service)
         world.afflict(world.machines[home - 1], "without power", 90)
         await self._wait(100)
+        self._ask(c.SetHostState(id=home, state="inactive"))
+        self._by_hand(next(row for row in world.rows() if row.service_id == service), "removed")
+        await self._wait(20)
+        self._ask(c.SetHostState(id=home, state="active"))
+        await self._until(lambda: (service, 1) in self._serving(), "the older database does not return")
         self._require({row.host_id for row in world.rows() if row.service_id == service} == {home}, "it starts empty")
         self._ask(c.UpgradeService(id=service, launch=replace(old, data_volumes=("/var/pg:/v/pg",))))
         await self._until(lambda: world.state.services[service].state == "upgraded", "it is not upgraded")
@@ -747,6 +752,8 @@ class ServicesStory:
         await self._wait(20)
         mounts = (row.launch.data_volumes for row in world.rows() if row.service_id == service)
         self._require(not any(mounts), "a global service runs on no host with its data")
+        self._ask(c.UpgradeService(id=service, launch=replace(launch, valid_host_ids=(home,))))
+        await self._until(lambda: world.state.services[service].state == "upgraded", "it does not return to its copy")
         self._ask(c.RemoveService(id=service))
 
         # The copies of a global reader are empty, so a new writer must not take them for the data.
@@ -756,6 +763,7 @@ class ServicesStory:
         for number in range(MAX_REMEMBERED):  # However much else the host has to remember.
             self._ask(c.RecordVolumeHomes(name=f"other{number}", host_ids=(home,)))
         await self._require_waits("writer", replace(written, valid_host_ids=tuple(others)))
+        self._ask(c.RemoveService(id=await run_and_leave("heir", replace(written, valid_host_ids=(home,)))))
         await self._require_waits("replicated", replace(launch, labels={}))
         await self._require_waits("elsewhere", replace(launch, valid_host_ids=tuple(others)))
         self._ask(c.SetHostState(id=home, state="inactive"))

@@ -45,6 +45,7 @@ from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data, without_relative_paths, write_same_data
 from node.state.rules.move_label_removal import data_in_use
+from node.state.rules.untracked_data import untracked_in
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
@@ -384,6 +385,8 @@ def _restore_version(view: StackView, row: Service, released: ReleasedService) -
         return "no longer has that version in its history"
     if lost := data_in_use(view.state, row, view.containers[row.id], version.launch, version.sidekicks).warning:
         return lost
+    if untracked := untracked_in(effective_launches(version.launch, version.sidekicks)):
+        return f"would keep untracked data in {untracked.place}"
     in_use = snapshot_service(row, view.secrets).secrets
     for name, identity in released.secrets.items():
         # Nothing protects an unused secret from members who may not change this stack.

@@ -13,7 +13,6 @@ from node.model import Container, Host, LaunchConfig, Service, State
 from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
-from node.state.resources.volume_copies import follows_data, names_host
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -26,6 +25,7 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.databases import mounted_data_directory, untracked_data_directory
 from node.state.rules.disposable_providers import with_suspended_labels
+from node.state.service_states import STATE_TRAITS
 
 
 class UntrackedData(NamedTuple):
@@ -107,14 +107,15 @@ def untracked_losses(
     `rows` are the containers of the service `old`, and `new` are its next effective configs, in the same order.
     """
     start = f"{old.name} may start without its data in"
+    is_running = any(row.desired == row.seen.status == "running" for row in rows)
     for before, after in zip(effective_launches(old.launch, old.sidekicks), new, strict=False):
         if may_lose_data(after) or not (data := untracked_in([before])):
             continue
         was, will_be = untracked_data_directory(before), mounted_data_directory(after)
         if was and (will_be is None or will_be.on_host != was.on_host):
             yield f"{start} {was.on_host[:MAX_NAME]}: keep that folder, or copy its files and confirm this"
-        if follows_data(new) and not names_host(new) and not any(row.seen.status == "running" for row in rows):
-            yield f"{start} {data.place}, as it does not run: pin it to the host with that data, or confirm this"
+        if not (old.scale and is_running and STATE_TRAITS[old.state].runs):
+            yield f"{start} {data.place}: start it first, or pin it to the host with that data and confirm this"
     has_more = any(_may_have_more_volumes(row) for row in rows if row.desired != "removed")
     for host in state.hosts.values():
         has_more |= old.id in _services_with_full_slots(state, host)

@@ -29,6 +29,7 @@ from node.plan.leader.placement.filters import (
 )
 from node.plan.leader.placement.ranking import HostScore, Ranking
 from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
+from node.plan.leader.placement.untracked_homes import HasUntrackedData, UntrackedHomes
 from node.plan.leader.placement.volume_homes import NotMoving, VolumeHomes
 from node.plan.leader.placement.volume_limits import VolumeLimits
 from node.plan.tunnel_health import has_working_tunnel
@@ -61,6 +62,7 @@ class Scheduler:
         """Environment → its hosts."""
         self._service_ports: dict[int, HostPorts] = {}
         self._volumes: dict[int, VolumeHomes] = {}
+        self._untracked = UntrackedHomes(state)
         self._refusals: dict[tuple[int, tuple[Filter, ...]], Unschedulable] = {}
 
     def search(
@@ -86,6 +88,7 @@ class Scheduler:
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         filters += self.volumes(environment_id).without_old_copies(launches)
         filters += tuple(self._volume_limits.filters(launches, service_id))
+        filters += self._untracked.filters(service_id) if len(self.members(environment_id)) > 1 else ()
         soft += self.volumes(environment_id).preferences(launches)
         soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
@@ -284,7 +287,7 @@ class PlacementSearch:
             if isinstance(each, ContainerAffinity | EnoughResources)
             else each
             for each in (*self._volumes.filters(self._launches, self._service_id, in_place=True), *self._fixed)
-            if not isinstance(each, OnePerHost)
+            if not isinstance(each, OnePerHost | HasUntrackedData)
         ]
         if any(each.excludes(self._allocations, host) for each in filters):
             return Unschedulable(_explain(self._allocations, [host], filters))

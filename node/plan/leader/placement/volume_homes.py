@@ -18,6 +18,7 @@ from node.plan.leader.placement.filters import Filter, host_filters, shorten_nam
 from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.required_data import RequiredData
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
+from node.plan.leader.placement.untracked_homes import data_being_mended
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
@@ -31,6 +32,7 @@ from node.state.resources.volumes import (
     local_data,
     local_folders,
     local_volumes,
+    overlap,
     overlapping_keys,
     shared_folders,
     sources_of,
@@ -174,10 +176,11 @@ class VolumeHomes:
         needs one of the `_best` homes. If each container keeps its own data, the unit avoids the homes instead.
         A unit that is global or requests a host has only the filters of `RequiredData`.
         """
+        service = self._state.services.get(service_id or 0)
         if not follows_data(launches):
-            service = self._state.services.get(service_id or 0)
             return () if service is None else self.required.filters(service)
-        if not (names := self._names(launches)):
+        mended = data_being_mended(service) if in_place else ()
+        if not (names := [name for name in self._names(launches) if not any(overlap(name, each) for each in mended)]):
             return ()
         spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}

@@ -13,7 +13,8 @@ from node.state.resources.volumes import MAX_NAME, MAX_TRACKED_MOUNTS, data_on_h
 from node.state.rules.affinity import pinned_to
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
-from tests.node.plan.leader.placement.test_volume_homes import after, hosts
+from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, REPLACE, after, hosts
+from tests.node.plan.leader.services.test_lifecycle import NOW
 from tests.node.plan.leader.test_features import heard, level_commands
 
 DOWN = c.UpdateService(id=1, scale=0)
@@ -45,7 +46,7 @@ def is_held(state: State) -> bool:
 
 def reported(state: State, **status: Any) -> State:
     seen = c.Observation(container_id=1, seen=replace(state.containers[1].seen, **status))
-    return done(state, c.ReportContainers(node=node_id(1), observations=(seen,)))
+    return done(state, c.ReportContainers(node=node_id(1), observations=(seen,)), at=NOW)
 
 
 async def asks_first(state: State, mounts: tuple[str, ...], labels: dict[str, str] | None = None) -> bool:
@@ -103,8 +104,25 @@ async def test_upgrade_asks_unless_it_keeps_the_folder_and_the_host() -> None:
     assert not await asks_first(state, SYSTEM, DISPOSABLE)
     assert await asks_first(state, ())
     assert await asks_first(state, ("db:/var/lib/mysql",))
-    assert await asks_first(after(state, DOWN), OWN)
-    assert not await asks_first(after(state, DOWN), OWN, pinned_to("h1", {}))
+    assert await asks_first(done(state, DOWN), OWN)
+    for stop in (DOWN, c.DeactivateService(id=1)):
+        assert await asks_first(after(state, stop), OWN, pinned_to("h2", {}))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_replacement_returns_to_its_host_or_waits(kind: str) -> None:
+    state = after(reported(done(after(older(server(KINDS[kind][0])), CLOSE), REPLACE), status="gone"))
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
+    purged = after(replace(state, containers={}), OPEN)
+    assert (hosts(purged), "untracked data" in str(purged.services[1].message)) == ([], True)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_mended_service_stays_although_another_host_has_data_of_that_name(kind: str) -> None:
+    old, new = map(server, KINDS[kind])
+    state = after(with_service(older(old), "other", scale=1, launch=server(new.data_volumes[:1], valid_host_ids=(2,))))
+    state = after(state, c.UpgradeService(id=1, launch=new, abandon_data=True), c.FinishUpgrade(id=1))
+    assert (hosts(state), is_held(state)) == ([1, 2], False)
 
 
 @pytest.mark.parametrize("kind", KINDS)
