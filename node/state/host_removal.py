@@ -9,6 +9,7 @@ from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
+from node.state.rules.untracked_data import untracked_on_host
 
 MAX_NAMED = 10
 """Maximum number of volumes named in a message, and of services and containers named for each volume."""
@@ -79,6 +80,14 @@ def check_safe_to_remove(state: State, host: Host) -> None:
         raise RefusedError("Conflict", f"{why}; to go on all the same, add loseData=true")
 
 
+def check_no_untracked_data(state: State, host: Host) -> None:
+    """Raise RefusedError if `host` has `untracked_on_host`. A consent covers its other data, so that is named too."""
+    if untracked := untracked_on_host(state, host.id):
+        data = abbreviate([*untracked, *describe_host_data(state, host)], MAX_NAMED)
+        message = f"only {host.name} has {data}: see `node problems`; to give up what has no backup, add loseData=true"
+        raise RefusedError("Conflict", message, "loseData")
+
+
 def why_needed(state: State, host: Host) -> str:
     """Return an error message if the orchestrator would have no quorum without `host`, otherwise an empty string."""
     name = state.environments[host.environment_id].orchestration
@@ -112,6 +121,7 @@ def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") ->
     """
     try:
         if not lose_data:
+            check_no_untracked_data(state, host)
             check_safe_to_remove(state, host)
     except RefusedError as error:
         error.field = "loseData"  # Not in the check itself: replicas of all releases must store the same refusal.

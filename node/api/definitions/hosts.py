@@ -40,6 +40,7 @@ from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import capacity_of, reserved_on
+from node.state.rules.untracked_data import untracked_on_host
 from node.state.tables.clouds import machine_of_host
 
 MAX_LISTED = 100
@@ -148,7 +149,7 @@ def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
 
 
 def _data_values(call: Call, row: Host) -> Values:
-    found = describe_host_data(call.state, row) if row.removed is None else []
+    found = describe_host_data(call.state, row) + untracked_on_host(call.state, row.id) if row.removed is None else []
     return {"count": len(found), "volumes": found[:MAX_LISTED], "isOnlyControl": is_only_control(call.state, row)}
 
 

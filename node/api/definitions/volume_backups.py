@@ -19,6 +19,7 @@ from node.http.server.errors import ApiError
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
 from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
+from node.state.host_removal import check_no_untracked_data
 from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
@@ -147,6 +148,9 @@ def _create(call: Call, data: Input) -> Creation:
             dead_host_id=data.get("deadHostId") or 0,
             lose_data=bool(data.get("loseData")),
         )
+        dead = call.state.hosts.get(command.dead_host_id)
+        if dead and dead.environment_id == environment_id and not command.lose_data:
+            check_no_untracked_data(call.state, dead)
         if command.operation == "restore" and call.confinement is not None:
             await _check_own_snapshots(call, command)
         return await _with_consistency(call.state, command, known, data) if command.operation == "backup" else command

@@ -10,7 +10,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from node.model import Container, Host, LaunchConfig, Service, State
-from node.state.resources.inherited_mounts import effective_launches, unit_by_name
+from node.state.resources.inherited_mounts import InheritedMounts, effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
 from node.state.resources.volumes import (
@@ -23,6 +23,7 @@ from node.state.resources.volumes import (
     service_exists,
     untracked_source,
 )
+from node.state.rules.affinity import RULE_PREFIX, is_global
 from node.state.rules.databases import mounted_data_directory, untracked_data_directory
 from node.state.rules.disposable_providers import with_suspended_labels
 from node.state.service_states import STATE_TRAITS
@@ -66,6 +67,22 @@ def untracked_in(launches: Iterable[LaunchConfig]) -> UntrackedData | None:
     return None
 
 
+def previous_launches(service: Service) -> tuple[LaunchConfig, ...]:
+    """Return the effective configs that a service's unfinished upgrade replaces; empty without one."""
+    upgrade = service.upgrade
+    return effective_launches(upgrade.previous, upgrade.previous_sidekicks) if upgrade else ()
+
+
+def untracked_on_host(state: State, host_id: int) -> list[str]:
+    """Describe the untracked data of a host's containers. For the API only: Corral 0.4 refuses no command for it."""
+    rows = (row for row in state.containers.values() if row.host_id == host_id and row.removed is None)
+    mounts, found = InheritedMounts(state), list[str]()
+    for row in (each for each in rows if state.feature_level < 5 or _has_warning(each)):
+        if data := _ANONYMOUS if _may_have_more_volumes(row) else untracked_in([mounts.effective(row).launch]):
+            found.append(f"{data.place} ({row.title})")
+    return found
+
+
 def find_untracked_data(state: State) -> Iterator[tuple[Service | Container, UntrackedData] | None]:
     """Yield the services and containers with untracked data, some repeatedly; None lets other tasks run."""
     is_older = state.feature_level < 5
@@ -107,15 +124,15 @@ def untracked_losses(
     `rows` are the containers of the service `old`, and `new` are its next effective configs, in the same order.
     """
     start = f"{old.name} may start without its data in"
-    is_running = any(row.desired == row.seen.status == "running" for row in rows)
     for before, after in zip(effective_launches(old.launch, old.sidekicks), new, strict=False):
         if may_lose_data(after) or not (data := untracked_in([before])):
             continue
         was, will_be = untracked_data_directory(before), mounted_data_directory(after)
         if was and (will_be is None or will_be.on_host != was.on_host):
             yield f"{start} {was.on_host[:MAX_NAME]}: keep that folder, or copy its files and confirm this"
-        if not (old.scale and is_running and STATE_TRAITS[old.state].runs):
-            yield f"{start} {data.place}: start it first, or pin it to the host with that data and confirm this"
+        if not _is_replaced_in_place(state, old, rows, new[0]):
+            advice = "upgrade it with the same scheduling rules while all its containers run on active hosts"
+            yield f"{start} {data.place}: {advice}, or pin it to a host and confirm this"
     has_more = any(_may_have_more_volumes(row) for row in rows if row.desired != "removed")
     for host in state.hosts.values():
         has_more |= old.id in _services_with_full_slots(state, host)
@@ -124,12 +141,25 @@ def untracked_losses(
         yield f"{start} {_ANONYMOUS.place}: copy their files to named volumes, and confirm this"
 
 
+def _is_replaced_in_place(state: State, old: Service, rows: Iterable[Container], new: LaunchConfig) -> bool:
+    """Whether each replica runs, and an upgrade to the primary config `new` can put its successor on the same host."""
+    is_everywhere, ready = is_global(old.launch.labels), list[bool]()
+    for row in (each for each in rows if each.desired == "running" and not each.sidekick):
+        host = state.hosts.get(row.host_id or 0)
+        ready.append(row.seen.status == "running" and host is not None and host.up and host.state == "active")
+    is_complete = bool(ready) and (is_everywhere or len(ready) == old.scale)
+    return STATE_TRAITS[old.state].runs and is_complete and all(ready) and _rules_of(old.launch) == _rules_of(new)
+
+
+def _rules_of(launch: LaunchConfig) -> object:
+    rules = {name: value for name, value in launch.labels.items() if name.startswith(RULE_PREFIX)}
+    return rules, is_global(launch.labels), launch.requested_host_id, launch.valid_host_ids
+
+
 def _of_service(service: Service) -> UntrackedData | None:
     """Check the configs that a service has or can roll back to, with the labels that they get at feature level 5."""
     service = with_suspended_labels(service) if service.sidekicks else service
-    upgrade = service.upgrade
-    previous = effective_launches(upgrade.previous, upgrade.previous_sidekicks) if upgrade else ()
-    return untracked_in((*effective_launches(service.launch, service.sidekicks), *previous))
+    return untracked_in((*effective_launches(service.launch, service.sidekicks), *previous_launches(service)))
 
 
 def _of_container(state: State, row: Container) -> UntrackedData | None:

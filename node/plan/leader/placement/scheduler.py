@@ -88,7 +88,7 @@ class Scheduler:
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         filters += self.volumes(environment_id).without_old_copies(launches)
         filters += tuple(self._volume_limits.filters(launches, service_id))
-        filters += self._untracked.filters(service_id) if len(self.members(environment_id)) > 1 else ()
+        filters += self._untracked.filters(service_id)
         soft += self.volumes(environment_id).preferences(launches)
         soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)

@@ -3,6 +3,7 @@
 No host has a record of such data, so only the service's own containers tell where it is.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -10,17 +11,18 @@ from node.model import Container, Host, Service, State
 from node.plan.leader.placement.filters import Filter
 from node.state import Allocations
 from node.state.resources.inherited_mounts import effective_launches
-from node.state.resources.volume_copies import follows_data, names_host
-from node.state.resources.volumes import writable_sources
+from node.state.resources.volume_copies import names_host
+from node.state.resources.volumes import may_lose_data, overlap, writable_sources
+from node.state.rules.affinity import is_global
 from node.state.rules.databases import untracked_data_directory
-from node.state.rules.untracked_data import untracked_in
+from node.state.rules.untracked_data import previous_launches, untracked_in
 
 
 @dataclass(frozen=True)
 class HasUntrackedData(Filter):
     """The host is among `hosts`, the ids of those on which a container with untracked data was just removed."""
 
-    remedy = "change the service as `node problems` says"
+    remedy = "change the service as `node problems` says, and pin it to a host"
     hosts: frozenset[int]
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
@@ -42,25 +44,29 @@ class UntrackedHomes:
         if service is None or not service.create_index:
             return ()
         launches = effective_launches(service.launch, service.sidekicks)
-        if not untracked_in(launches) or not follows_data(launches) or names_host(launches):
+        kept = (old for old, new in zip(previous_launches(service), launches, strict=False) if not may_lose_data(new))
+        if not untracked_in((*launches, *kept)) or names_host(launches):
             return ()
-        rows = filter(None, (self._latest.get((service.id, slot)) for slot in range(1, service.scale + 1)))
+        latest, is_everywhere = self._latest.get(service.id, {}), is_global(service.launch.labels)
+        rows = (row for slot, row in latest.items() if is_everywhere or slot <= service.scale)
         return (HasUntrackedData(frozenset(row.host_id or 0 for row in rows if row.desired == "removed")),)
 
     @cached_property
-    def _latest(self) -> dict[tuple[int | None, int | None], Container]:
-        """(Service id, slot) → the last container that has run in that slot."""
-        return {(row.service_id, row.number): row for row in self._state.containers.values() if row.seen.starts}
+    def _latest(self) -> dict[int | None, dict[int, Container]]:
+        """Service id → slot → the last container that has run in that slot."""
+        found: dict[int | None, dict[int, Container]] = {}
+        for row in (each for each in self._state.containers.values() if each.seen.starts):
+            found.setdefault(row.service_id, {})[row.number or 0] = row
+        return found
 
 
-def data_being_mended(service: Service | None) -> set[str]:
-    """Return the volumes and folders of the version that an upgrade replaces, if any of its data was untracked.
+def without_mended_data(service: Service | None, names: Iterable[str]) -> list[str]:
+    """Return the volumes and folders `names`, except those that an upgrade takes from a version with untracked data.
 
-    They are on the hosts of the old containers, whatever other hosts have under those names.
+    Those are on the hosts of the old containers, whatever other hosts have under their names.
     """
-    if service is None or service.upgrade is None:
-        return set()
-    previous = effective_launches(service.upgrade.previous, service.upgrade.previous_sidekicks)
+    previous = previous_launches(service) if service else ()
     if not untracked_in(previous):
-        return set()
-    return writable_sources(previous) | {each.on_host for each in map(untracked_data_directory, previous) if each}
+        return list(names)
+    mended = writable_sources(previous) | {each.on_host for each in map(untracked_data_directory, previous) if each}
+    return [name for name in names if not any(overlap(name, each) for each in mended)]

@@ -18,7 +18,7 @@ from node.plan.leader.placement.filters import Filter, host_filters, shorten_nam
 from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.required_data import RequiredData
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
-from node.plan.leader.placement.untracked_homes import data_being_mended
+from node.plan.leader.placement.untracked_homes import without_mended_data
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
@@ -32,7 +32,6 @@ from node.state.resources.volumes import (
     local_data,
     local_folders,
     local_volumes,
-    overlap,
     overlapping_keys,
     shared_folders,
     sources_of,
@@ -179,8 +178,7 @@ class VolumeHomes:
         service = self._state.services.get(service_id or 0)
         if not follows_data(launches):
             return () if service is None else self.required.filters(service)
-        mended = data_being_mended(service) if in_place else ()
-        if not (names := [name for name in self._names(launches) if not any(overlap(name, each) for each in mended)]):
+        if not (names := without_mended_data(service, self._names(launches)) if in_place else self._names(launches)):
             return ()
         spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}

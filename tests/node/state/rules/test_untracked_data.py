@@ -10,12 +10,13 @@ from node.capabilities.monitoring.plan.problems.services import problems_of_untr
 from node.model import LaunchConfig, Sidekick, State
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING
 from node.state.resources.volumes import MAX_NAME, MAX_TRACKED_MOUNTS, data_on_host
-from node.state.rules.affinity import pinned_to
+from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
 from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, REPLACE, after, hosts
 from tests.node.plan.leader.services.test_lifecycle import NOW
 from tests.node.plan.leader.test_features import heard, level_commands
+from tests.node.state.rules.test_requested_hosts import ON_LABEL, label
 
 DOWN = c.UpdateService(id=1, scale=0)
 DISPOSABLE = {"corral.move": "always"}
@@ -104,9 +105,11 @@ async def test_upgrade_asks_unless_it_keeps_the_folder_and_the_host() -> None:
     assert not await asks_first(state, SYSTEM, DISPOSABLE)
     assert await asks_first(state, ())
     assert await asks_first(state, ("db:/var/lib/mysql",))
+    assert await asks_first(state, OWN, {GLOBAL_LABEL: "true"})
+    assert await asks_first(state, OWN, pinned_to("h2", {}))
     assert await asks_first(done(state, DOWN), OWN)
-    for stop in (DOWN, c.DeactivateService(id=1)):
-        assert await asks_first(after(state, stop), OWN, pinned_to("h2", {}))
+    for stop in (DOWN, CLOSE, replace(DOWN, scale=2), c.DeactivateService(id=1)):
+        assert await asks_first(after(state, stop), OWN)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -118,8 +121,9 @@ def test_replacement_returns_to_its_host_or_waits(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_mended_service_stays_although_another_host_has_data_of_that_name(kind: str) -> None:
-    old, new = map(server, KINDS[kind])
+@pytest.mark.parametrize("requested", [None, 1])
+def test_mended_service_stays_although_another_host_has_data_of_that_name(kind: str, requested: int | None) -> None:
+    old, new = (server(each, requested_host_id=requested) for each in KINDS[kind])
     state = after(with_service(older(old), "other", scale=1, launch=server(new.data_volumes[:1], valid_host_ids=(2,))))
     state = after(state, c.UpgradeService(id=1, launch=new, abandon_data=True), c.FinishUpgrade(id=1))
     assert (hosts(state), is_held(state)) == ([1, 2], False)
@@ -129,3 +133,27 @@ def test_mended_service_stays_although_another_host_has_data_of_that_name(kind: 
 async def test_no_new_service_can_hold_the_level(kind: str) -> None:
     answer = await Site(state=older(launch())).create(imageUuid="docker:mysql", dataVolumes=KINDS[kind][0])
     assert (answer.status, "neither back up" in str(answer.body)) == (422, True)
+
+
+@pytest.mark.parametrize(("labels", "placed"), [({}, []), (DISPOSABLE, [2]), (pinned_to("h3", {}), [3])])
+def test_unfinished_mend_starts_nothing_elsewhere_unless_it_says_so(labels: dict[str, str], placed: list[int]) -> None:
+    mend = c.UpgradeService(id=1, launch=server(OWN, labels=labels))
+    assert hosts(after(older(server(SYSTEM)), CLOSE, mend, c.RemoveHost(id=1, lose_data=True))) == placed
+
+
+async def test_host_is_neither_removed_nor_rescued_without_naming_the_data() -> None:
+    client = Site(state=after(older(server((*SYSTEM, "log:/log"))), CLOSE)).client
+    rescue = {"operation": "restore", "hostId": "1h2", "deadHostId": "1h1", "volumes": ["log"]}
+    answers = (
+        await client.get(f"{PROJECT}/hosts/1h1/localdata"),
+        await client.post(f"{PROJECT}/hosts/1h1?action=remove", {}),
+        await client.post(f"{PROJECT}/volumetasks", rescue),
+    )
+    assert [each.status for each in answers if "/var/lib/mysql" in str(each.body)] == [200, 409, 409]
+
+
+def test_global_service_returns_to_its_hosts_but_starts_on_no_other() -> None:
+    state = after(older(server(SYSTEM, labels=ON_LABEL)), label(1), label(2))
+    assert hosts(state) == hosts(after(reported(done(state, REPLACE), status="gone"))) == [1]
+    mend = c.UpgradeService(id=1, launch=server(OWN, labels=ON_LABEL))
+    assert hosts(after(state, mend, c.FinishUpgrade(id=1))) == [1, 2]
