@@ -307,7 +307,7 @@ class VolumeHomes:
     ) -> Iterator[Filter]:
         """Yield a filter for each volume with several `best` homes, even if a unit's host rules allow only one.
 
-        The unit's other data narrows the choice only for a reader: it may be on the host with an empty copy.
+        The unit's other data does not choose either: it may be on the host with an empty copy.
         Any copy will do if the service has a replica for each of its own. Of the copies that other services keep on
         each host, any will do that all users share, unless the unit writes and a copy was left behind, perhaps by its
         predecessor.
@@ -316,9 +316,7 @@ class VolumeHomes:
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
             if self._own(name, service_id) and len(best[name]) <= self._replicas(service_id):
                 continue
-            hosts = best[name] if name in written else best[name].intersection(*best.values())
-            if len(hosts) < 2:
-                continue
+            hosts = best[name]
             may_return = name in written and (name in self._left_behind or self._copies.unclaimed(name))
             if not may_return and self._is_kept_per_host(name):
                 hosts -= hosts.intersection(*self._copies.hosts_by_user(name).values())

@@ -379,10 +379,11 @@ def test_service_with_data_per_host_takes_a_written_copy_before_those_of_a_globa
 
 
 @pytest.mark.parametrize(("mount", "access"), [("extra:/extra", "rw"), ("/srv/extra:/extra", "ro")])
-def test_other_mount_does_not_choose_between_copies_for_a_writer(mount: str, access: str) -> None:
+@pytest.mark.parametrize("own", ["db:/db", "db:/db:ro"])
+def test_other_mount_does_not_choose_between_copies(mount: str, access: str, own: str) -> None:
     state = with_stray_copies(shop(scale=1, launch=DB), DB)
     state = after(state, visitor(launch(data_volumes=(mount,)), 3), c.RemoveService(id=1))
-    state = after(state, replace(AGAIN, launch=launch(data_volumes=(*DB.data_volumes, f"{mount}:{access}"))))
+    state = after(state, replace(AGAIN, launch=launch(data_volumes=(own, f"{mount}:{access}"))))
     assert (hosts_of(state, 3), "several copies" in str(state.services[3].message)) == ([], True)
 
 
