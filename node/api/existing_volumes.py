@@ -48,7 +48,7 @@ from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.untracked_data import untracked_in, untracked_losses
+from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
@@ -164,7 +164,8 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
             rows = call.index.containers_of_service.get(service.id, ())
             data = data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
             count += bool(data.trackable)
-            if call.state.feature_level < c.RecordVolumeHomes.SINCE and not upgrade.abandon_data:
+            is_older = call.state.feature_level < c.RecordVolumeHomes.SINCE or any(map(reports_untracked_volumes, rows))
+            if is_older and not upgrade.abandon_data:
                 losses += unmounted_data(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
                 advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
                 losses += [f"{service.name} {data.warning}: {advice}"] if data.warning else []

@@ -316,9 +316,10 @@ def test_database_of_the_previous_release_keeps_what_it_inherits(previous: Insta
 @pytest.mark.tier(4)
 def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: InstallDir, tmp_path: Path) -> None:
     """A database writes through a mount of `/var/lib`, and another service has 17 unwritten anonymous volumes."""
+    anonymous = [f"/v{each}" for each in range(17)]
     variables = {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGUSER": "postgres", "PGDATA": "/host/pg"}
     server = SERVER | {"volumes": ["/var/lib:/host"], "environment": variables}
-    files = SERVER | {"volumes": [f"/v{each}" for each in range(17)], "command": "sleep 900", "stop_signal": "KILL"}
+    files = SERVER | {"volumes": ["/var/lib/files:/files", *anonymous], "command": "sleep 900", "stop_signal": "KILL"}
     with _running(previous, tmp_path) as installed:
         cluster, lab, database = installed.cluster, installed.cluster.lab, Database(installed.cluster, "older")
         lab.load("postgres", *HOSTS)
@@ -337,6 +338,9 @@ def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: Inst
         lab.heal()
         eventually(lambda: "host-down" not in problems(), "the host is back", timeout=120)
         assert "add the mount /var/lib/pg:/host/pg" in installed.upgrade("h1", "--finish").stderr
+        cluster.node("h1", "volume", "repository", "set", str(lab.layout.folder / "backups"))
+        saved = lab.exec("h1", [CORRAL, "volume", "backup", "older"], check=False, timeout=PATIENCE)
+        assert (saved.returncode, "the backup is incomplete" in saved.stderr) == (1, True), saved.stderr
         emptied = database.compose("up -d", db=server | {"volumes": ["data:/host/pg"]})
         assert (emptied.returncode > 0, "without its data in /var/lib/pg" in emptied.stderr) == (True, True), (
             emptied.stderr
@@ -351,3 +355,4 @@ def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: Inst
         eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"
+        assert "/var/lib/pg" in cluster.node("h1", "volume", "backup", "older")

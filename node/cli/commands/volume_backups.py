@@ -138,6 +138,11 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
     session.printer.one({"tasks": rows}, "\n".join(messages))
 
 
+def _untracked_data(session: ApiSession) -> list[Json]:
+    """Return the environment's problems about data that no backup includes."""
+    return [each for each in session.client.list(f"{session.scope}/problems") if each["kind"] == "untracked-data"]
+
+
 def group_for_backup(known: Sequence[Json], names: Sequence[str]) -> list[set[tuple[str, str]]]:
     """Return the (host id, volume) pairs that `names` stand for, in groups that are backed up at one instant.
 
@@ -184,8 +189,12 @@ def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, comm
     modes is the default.
     """
     groups = group_for_backup(_list_volumes(session, find_repository(session)), volumes)
+    owners = tuple(f"{name}/" for name in volumes)
+    omitted = [each for each in _untracked_data(session) if f"{each['subjectName']}/".startswith(owners)]
     how = {"operation": "backup", "mode": mode, "command": command}
     _run_tasks(session, [{**how, "hostId": min(own)[0], "volumes": sorted(name for _, name in own)} for own in groups])
+    if omitted:
+        raise CliError("the backup is incomplete", clean(omitted[0]["what"]), clean(omitted[0]["advice"]))
 
 
 @click.command("snapshots", cls=CliCommand, examples=("node volume snapshots", "node volume snapshots shop_db"))
@@ -343,6 +352,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     lines += mixed_backups_warning([each for each in known if each["hostId"] == dead.id], chosen)
     lines += newer_snapshot_notes(listed, chosen)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
+    lines += [f"Also given up if it is there: {each['what']}" for each in _untracked_data(session)]
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
     lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]
     lines += [

@@ -77,8 +77,8 @@ def untracked_on_host(state: State, host_id: int) -> list[str]:
     """Describe the untracked data of a host's containers. For the API only: Corral 0.4 refuses no command for it."""
     rows = (row for row in state.containers.values() if row.host_id == host_id and row.removed is None)
     mounts, found = InheritedMounts(state), list[str]()
-    for row in (each for each in rows if state.feature_level < 5 or _has_warning(each)):
-        if data := _ANONYMOUS if _may_have_more_volumes(row) else untracked_in([mounts.effective(row).launch]):
+    for row in (each for each in rows if state.feature_level < 5 or reports_untracked_volumes(each)):
+        if data := _ANONYMOUS if _may_have_more_volumes(state, row) else untracked_in([mounts.effective(row).launch]):
             found.append(f"{data.place} ({row.title})")
     return found
 
@@ -93,7 +93,7 @@ def find_untracked_data(state: State) -> Iterator[tuple[Service | Container, Unt
         yield from ((state.services[each], _ANONYMOUS) for each in _services_with_full_slots(state, host))
         yield None
     for row in state.containers.values():
-        if row.desired != "removed" and (is_older or _has_warning(row)):
+        if row.desired != "removed" and (is_older or reports_untracked_volumes(row)):
             data = _of_container(state, row)
             yield (state.services.get(row.service_id or 0, row), data) if data else None
 
@@ -133,8 +133,8 @@ def untracked_losses(
         if not _is_replaced_in_place(state, old, rows, new[0]):
             advice = "upgrade it with the same scheduling rules while all its containers run on active hosts"
             yield f"{start} {data.place}: {advice}, or pin it to a host and confirm this"
-    has_more = any(_may_have_more_volumes(row) for row in rows if row.desired != "removed")
-    for host in state.hosts.values():
+    has_more = any(_may_have_more_volumes(state, row) for row in rows if row.desired != "removed")
+    for host in state.hosts.values() if state.feature_level < 5 else ():
         has_more |= old.id in _services_with_full_slots(state, host)
         yield None
     if has_more and not all(map(may_lose_data, new)):
@@ -164,17 +164,18 @@ def _of_service(service: Service) -> UntrackedData | None:
 
 def _of_container(state: State, row: Container) -> UntrackedData | None:
     service = state.services.get(row.service_id or 0)
-    if _may_have_more_volumes(row):
+    if _may_have_more_volumes(state, row):
         return _ANONYMOUS
     return untracked_in([row.launch]) if service is None or service.upgrade else None
 
 
-def _may_have_more_volumes(row: Container) -> bool:
-    """A full list counts too, since a host with Corral 0.4 cuts it without a warning."""
-    return len(anonymous_data(row)) >= MAX_ANONYMOUS or _has_warning(row)
+def _may_have_more_volumes(state: State, row: Container) -> bool:
+    """Below feature level 5 a full list counts too, since Corral 0.4 cuts it without a warning."""
+    return (state.feature_level < 5 and len(anonymous_data(row)) >= MAX_ANONYMOUS) or reports_untracked_volumes(row)
 
 
-def _has_warning(row: Container) -> bool:
+def reports_untracked_volumes(row: Container) -> bool:
+    """Whether a container's host warns of too many anonymous volumes, which it may first do at feature level 5."""
     return UNTRACKED_VOLUME_WARNING in (row.seen.message or "")
 
 

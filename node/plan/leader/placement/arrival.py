@@ -8,7 +8,7 @@ from random import Random
 from msgspec.structs import replace
 
 from node.commands import AddContainer
-from node.model import Host, RefusedError, State
+from node.model import Host, RefusedError, Service, State
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.services.steps import fill_slots
 from node.state import Allocations
@@ -21,6 +21,7 @@ from node.state.resources.migration_groups import (
     replaced_units,
 )
 from node.state.rules.affinity import allows_host
+from node.state.rules.untracked_data import explain_untracked, find_untracked_data
 from node.state.units import launches_of
 
 
@@ -30,12 +31,20 @@ def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:
     return migration_groups_on(source, rows, state.services)
 
 
+def _check_all_data_moves(state: State, group: MigrationGroup) -> Steps[None]:
+    for found in find_untracked_data(state):
+        yield
+        if found and isinstance(found[0], Service) and found[0].id in group.service_ids:
+            raise RefusedError("Conflict", ": ".join(explain_untracked(state, *found)))
+
+
 def check_arrival(state: State, source: Host, target: Host, group: MigrationGroup) -> Steps[None]:
     """Raise RefusedError unless `group` can migrate from `source` now, and all its containers would start on `target`.
 
     This is a generator that yields to let other tasks run; the caller must exhaust it.
     """
     check_movable(group, state.services, state.settings)
+    yield from _check_all_data_moves(state, group)
     for service in (state.services[each] for each in group.service_ids):  # Also those that have no container now.
         launches = launches_of(service.launch, service.sidekicks)
         if not all(allows_host(each.labels, target.rule_labels) for each in launches):

@@ -93,10 +93,11 @@ async def test_full_list_of_anonymous_volumes_may_have_been_cut(count: int, scal
     assert not is_held(after(state, named, c.FinishUpgrade(id=1)))
 
 
-def test_warning_of_a_host_is_a_problem_at_any_level() -> None:
+async def test_warning_of_a_host_counts_at_any_level() -> None:
     state = reported(older(launch()), message=f"unhealthy; {UNTRACKED_VOLUME_WARNING}")
     assert is_held(state)
     assert any(problems_of_untracked_data(replace(state, feature_level=5)))
+    assert await asks_first(replace(state, feature_level=5), ())
 
 
 async def test_upgrade_asks_unless_it_keeps_the_folder_and_the_host() -> None:
@@ -141,15 +142,16 @@ def test_unfinished_mend_starts_nothing_elsewhere_unless_it_says_so(labels: dict
     assert hosts(after(older(server(SYSTEM)), CLOSE, mend, c.RemoveHost(id=1, lose_data=True))) == placed
 
 
-async def test_host_is_neither_removed_nor_rescued_without_naming_the_data() -> None:
+async def test_host_is_not_removed_rescued_or_emptied_without_naming_the_data() -> None:
     client = Site(state=after(older(server((*SYSTEM, "log:/log"))), CLOSE)).client
     rescue = {"operation": "restore", "hostId": "1h2", "deadHostId": "1h1", "volumes": ["log"]}
     answers = (
         await client.get(f"{PROJECT}/hosts/1h1/localdata"),
         await client.post(f"{PROJECT}/hosts/1h1?action=remove", {}),
         await client.post(f"{PROJECT}/volumetasks", rescue),
+        await client.post(f"{PROJECT}/hosts/1h1?action=planvolumemoves", {}),
     )
-    assert [each.status for each in answers if "/var/lib/mysql" in str(each.body)] == [200, 409, 409]
+    assert [each.status for each in answers if "/var/lib/mysql" in str(each.body)] == [200, 409, 409, 200]
 
 
 def test_global_service_returns_to_its_hosts_but_starts_on_no_other() -> None:
