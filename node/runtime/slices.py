@@ -4,7 +4,7 @@ from contextlib import closing
 
 import trio
 
-from node.plan.leader.builder import Steps, T
+from node.steps import Steps, T
 
 SLICE = 0.005
 """Seconds that a computation may run before it lets other tasks run."""

@@ -6,7 +6,7 @@ import pytest
 
 from dns.keep import ZoneFileError, encode_zone_file, load_in_steps, write_zone_file
 from dns.zone import make_zone
-from node.plan.leader.builder import finish
+from node.steps import finish
 from tests.dns.questions import WEB_1, make_shop
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from node.model import Container, ContainerStatus, Host, LaunchConfig, PortBinding, Service, Stack, State
-from node.plan.leader.builder import Steps, T
+from node.steps import Steps, T
 from tests.fakes.states import found, launch, node_id
 
 HOSTS = 1000

@@ -4,13 +4,14 @@ from random import Random
 
 from node.commands import SingleCommand
 from node.model import State
-from node.plan.leader.builder import PlanBuilder, finish
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.built_in_balancers import BuiltInBalancers
 from node.plan.leader.hosts import plan_hosts
 from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
 from node.plan.leader.rounds import ClusterView
 from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
+from node.steps import finish
 
 
 def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[SingleCommand, ...]:

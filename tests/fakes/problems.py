@@ -5,7 +5,7 @@ from typing import Any
 from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem
 from node.model import State
-from node.plan.leader.builder import finish
+from node.steps import finish
 from protocol.ids import NodeId
 
 

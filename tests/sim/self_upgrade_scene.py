@@ -15,11 +15,11 @@ from node import commands as c
 from node.capabilities.self_upgrade.plan import plan_own_upgrade
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Done, Wheel
-from node.plan.leader.builder import finish
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, state_digest
+from node.steps import finish
 from protocol.ids import NodeId
 from tests.fakes.states import group_of, grown
 

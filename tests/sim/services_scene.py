@@ -19,13 +19,13 @@ from node.capabilities.redeploys.releases import plan_release
 from node.capabilities.redeploys.rollbacks import StackView
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
-from node.plan.leader.builder import finish
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.untracked_data import why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
+from node.steps import finish
 from tests.fakes.states import done
 from tests.sim.cluster import run_seeded
 from tests.sim.services_world import AWAY, HOSTS, IMAGES, MEMORY, START_MS, TROUBLES, WRITTEN_AT_STOP, Machine, World

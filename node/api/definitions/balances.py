@@ -7,10 +7,10 @@ from node.api.derived.index import Index
 from node.commands import MoveContainer
 from node.http.server.errors import ApiError
 from node.model import Container
-from node.plan.leader.builder import Steps
 from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
 from node.plan.leader.services.balancing import Move, find_moves
+from node.steps import Steps
 
 
 def _moves(index: Index, environment_id: int, service_id: int | None) -> Steps[tuple[Move, ...]]:

@@ -8,8 +8,8 @@ from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.index import Index
-from node.plan.leader.builder import Steps
 from node.plan.leader.placement.explaining import MAX_EXPLAINED, Candidate, Explanation, Placed, explain
+from node.steps import Steps
 
 
 def _explanation(index: Index, service_id: int) -> Steps[Explanation]:

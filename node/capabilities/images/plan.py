@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterator, Mapping
 from node.model import Container, Host, ImageBuild, LaunchConfig, State
 from node.model.local_images import COPY, HostImages, LocalImage, is_local, local_reference
 from node.plan.host.disk import image_uses
-from node.plan.leader.builder import Steps
 from node.ports import EngineError
 from node.state.launch_history import versions_of
 from node.state.units import launches_of
+from node.steps import Steps
 
 
 def needed_references(launch: LaunchConfig, build: ImageBuild | None) -> Iterator[str]:

@@ -28,10 +28,10 @@ from node.membership.local_identity import LocalIdentity
 from node.model import KeyRotation, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, RpcHandler
-from node.plan.leader.builder import Steps
 from node.ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
+from node.steps import Steps
 from node.store.files import write_checked
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

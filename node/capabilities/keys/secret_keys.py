@@ -26,11 +26,11 @@ from node.model import (
 from node.model.sealing import copy_key, generate_key_pair, open_bytes, open_key, seal_secret
 from node.parts import Part
 from node.plan.host.secret_keys import AnyKeyTask, MakeKey, Reseal, ShareKey, secrets_steps
-from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.secrets import SecretRow, purpose_of
+from node.steps import Steps, finish
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 

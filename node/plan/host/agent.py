@@ -51,7 +51,7 @@ from node.plan.host.shared_namespaces import (
 from node.plan.host.slots import Slots
 from node.plan.host.spec import DOCKER_NAME_PREFIX, ipv6_warning, render_spec, runs_haproxy
 from node.plan.host.twins import Twins, TwinWait
-from node.plan.leader.builder import MAX_MESSAGE, Failure, Steps, finish
+from node.plan.leader.builder import MAX_MESSAGE, Failure
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
 from node.state.resources.inherited_mounts import InheritedMounts
@@ -62,6 +62,7 @@ from node.state.rules.privileges import PULL_LABEL
 from node.state.rules.single_writer import exclusive_volumes
 from node.state.tables.drains import as_enforced
 from node.state.units import unit_dependencies
+from node.steps import Steps, finish
 
 STEADY_MS = 30_000
 """A container that ran for this long before it exited has its restart back-off reset."""

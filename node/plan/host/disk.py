@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from node.model import Container, ImageBuild, LaunchConfig, Service, State
 from node.model.images import split_image
-from node.plan.leader.builder import Steps
 from node.ports import DiskSpace, PulledImage
 from node.state.launch_history import versions_of
 from node.state.units import launches_of
+from node.steps import Steps
 
 MIN_FREE_BYTES = 2**30
 MIN_FREE_FRACTION = 0.05

@@ -21,8 +21,8 @@ from node.model import (
     SealedSecret,
     State,
 )
-from node.plan.leader.builder import Steps, finish
 from node.state.secrets import SecretRow, secret_rows, secrets_of
+from node.steps import Steps, finish
 from protocol.ids import NodeId
 
 RESEAL_BYTES = 256 * 1024

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from node.model import Container, LaunchConfig, State
 from node.model.images import split_image
-from node.plan.leader.builder import Steps
 from node.ports import EngineContainer
 from node.state.jobs import ONE_OFF_LABEL, is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
@@ -34,6 +33,7 @@ from node.state.rules.databases import (
     server_in,
 )
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, accepts_writers, contested_volume, written_sources
+from node.steps import Steps
 
 REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""

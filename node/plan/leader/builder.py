@@ -5,10 +5,9 @@ ports and name count as taken. A *slot* is a container's number within its servi
 """
 
 from collections import Counter
-from collections.abc import Collection, Generator, Mapping
+from collections.abc import Collection, Mapping
 from random import Random
 from types import MappingProxyType
-from typing import TypeVar
 
 import msgspec
 
@@ -29,20 +28,6 @@ Replicas apply a plan in one step, and MAX_COMMANDS alone would allow 128 contai
 """
 MAX_MESSAGE = 1000
 """Maximum characters of a service's message; texts from hosts and engines may be longer."""
-
-T = TypeVar("T")
-Steps = Generator[None, None, T]
-"""A generator that yields wherever other tasks may run, and returns a T. It must not read data that they can change."""
-
-
-def finish(steps: Steps[T]) -> T:
-    """Run a `Steps` generator to completion and return its result."""
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            result: T = end.value
-            return result
 
 
 class Failure(msgspec.Struct, frozen=True):

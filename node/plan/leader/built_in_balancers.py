@@ -5,7 +5,7 @@ The balancer is created when a service publishes the first domain, and removed G
 
 from node.commands import AddBuiltInBalancer, RemoveService, RemoveStack
 from node.model import LaunchConfig, Service, Stack, State
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domains import (
@@ -16,6 +16,7 @@ from node.state.traffic.domains import (
     is_built_in_balancer,
     published_domains,
 )
+from node.steps import Steps
 
 GRACE_MS = 60_000
 """How long a balancer outlives the last domain, so that a recreated stack need not wait for a new one."""

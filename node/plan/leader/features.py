@@ -8,10 +8,10 @@ from collections.abc import Iterable, Mapping
 
 from node.commands import RaiseFeatureLevel
 from node.model import Host, State
-from node.plan.leader.builder import Steps
 from node.ports import MemberView
 from node.state.rules.disposable_providers import why_level_waits
 from node.state.rules.untracked_data import why_data_holds_level
+from node.steps import Steps
 from protocol.ids import NodeId
 
 

@@ -8,7 +8,8 @@ from collections.abc import Collection, Mapping
 from math import inf
 
 from node.commands import MarkHostDown, MarkHostUp, StopDrainedHost
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
+from node.steps import Steps
 from protocol.ids import NodeId
 
 DOWN_AFTER = 3.0

@@ -2,7 +2,8 @@
 
 from node.commands import GiveUpPull
 from node.model import Host, PullTask, State
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
+from node.steps import Steps
 
 PULL_TIMEOUT_MS = 3_600_000
 """Time from a task's creation until its pulls are given up, so that a hung registry or engine cannot block clients."""

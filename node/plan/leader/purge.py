@@ -4,10 +4,11 @@ from collections import Counter
 
 from node.commands import PurgeRows
 from node.model import State
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.state.references import CHILDREN_FIRST, referred_to
 from node.state.tables.purge import ended_at
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
+from node.steps import Steps
 
 RETENTION_MS = 300_000
 """How long a removed or finished row stays visible."""

@@ -16,7 +16,7 @@ from node.commands import FinishStackRemoval, SingleCommand
 from node.model import Container, Host, Row, Service, State
 from node.plan.engine_health import is_given_up
 from node.plan.leader.agenda import Outcome, RowBackoff, WorkQueue
-from node.plan.leader.builder import Failure, MoveBudget, PlanBuilder, Steps, finish
+from node.plan.leader.builder import Failure, MoveBudget, PlanBuilder
 from node.plan.leader.built_in_balancers import BuiltInBalancers
 from node.plan.leader.hosts import plan_hosts
 from node.plan.leader.placement.rules import needs_neighbours
@@ -28,6 +28,7 @@ from node.state import Allocations
 from node.state.resources.reservations import capacity_of
 from node.state.rules.affinity import is_global
 from node.state.units import launches_of
+from node.steps import Steps, finish
 from protocol.ids import NodeId
 
 SERVICES_PER_ROUND = 256

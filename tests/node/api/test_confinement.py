@@ -21,7 +21,7 @@ from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.volumes.plan.snapshots import VolumeSnapshot
 from node.http.server.errors import ApiError
 from node.model import TABLE_OF, Confinement, RefusedError, State, TaskVolume
-from node.plan.leader.builder import finish
+from node.steps import finish
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import FixedRepository
 from tests.fakes.states import admit, done, found, launch

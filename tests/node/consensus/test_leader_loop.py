@@ -22,12 +22,12 @@ from node.commands import (
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import BUSY_INTERVAL, IDLE_INTERVAL, SILENCE_TIMEOUT, LeaderLoop, missed_since
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError, Schedule
-from node.plan.leader.builder import Steps
 from node.plan.leader.hosts import LOST_AFTER
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import Unavailable
 from node.runtime.slices import SLICE, in_slices
+from node.steps import Steps
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import make_config
 from protocol.raft.vocabulary import Limits, PeerStatus, ProgressState

@@ -14,8 +14,8 @@ from node.engine.memory import MemoryEngine
 from node.host.disk_watch import IMAGE_CLEANUP_INTERVAL, SPACE_CHECK_INTERVAL, DiskWatch
 from node.model import State
 from node.plan.host.disk import IMAGE_RETENTION, IMAGE_RETENTION_WHEN_FULL, find_unneeded, is_nearly_full
-from node.plan.leader.builder import finish
 from node.ports import DiskSpace, PulledImage
+from node.steps import finish
 from tests.fakes.states import done, grown, launch, node_id
 from tests.node.capabilities.images import test_puller as test_image_puller
 from tests.node.capabilities.images.test_builds import LAUNCH, V1, V2, Shop

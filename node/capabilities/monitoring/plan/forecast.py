@@ -15,7 +15,6 @@ from node.capabilities.monitoring.plan.simulation import settle
 from node.capabilities.volumes.plan.backups import last_backups, volumes_in, volumes_of_container
 from node.commands import Batch, DrainHost, MarkHostDown
 from node.model import Container, Host, Service, State, TaskVolume
-from node.plan.leader.builder import finish
 from node.plan.leader.placement.scheduler import Scheduler, Unschedulable
 from node.plan.leader.placement.staying import AwaitedJobs, why_job_waits, why_pinned, why_unit_pinned
 from node.state import Allocations, apply
@@ -27,6 +26,7 @@ from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.traffic.certificates import encoded_address
 from node.state.traffic.domains import domains_of
+from node.steps import finish
 from protocol.ids import NodeId
 
 ImpactKind = Literal["quorum", "domain", "data", "image", "no-room", "stays", "moves"]

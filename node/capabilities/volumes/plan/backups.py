@@ -13,7 +13,6 @@ import msgspec
 from node.commands import CreateVolumeTask
 from node.model import BackupMode, Container, Host, State, TaskVolume, VolumeTask
 from node.model.cron import next_due
-from node.plan.leader.builder import Steps
 from node.state.jobs import is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import slot_number
@@ -33,6 +32,7 @@ from node.state.rules.single_writer import accepts_writers
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
+from node.steps import Steps
 
 FALLBACK_MS = 24 * 3_600_000
 """The interval between backups whose cron expression has no further due time."""

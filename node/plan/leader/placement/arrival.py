@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from node.commands import AddContainer
 from node.model import Host, RefusedError, Service, State
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import fill_slots
 from node.state import Allocations
 from node.state.resources.migration_groups import (
@@ -23,6 +23,7 @@ from node.state.resources.migration_groups import (
 from node.state.rules.affinity import allows_host
 from node.state.rules.untracked_data import explain_untracked, find_untracked_data
 from node.state.units import launches_of
+from node.steps import Steps
 
 
 def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:

@@ -12,10 +12,10 @@ from itertools import islice
 import msgspec
 
 from node.model import Container, Host, Service, Sidekick, State
-from node.plan.leader.builder import Steps
 from node.plan.leader.placement.ranking import HostScore
 from node.plan.leader.placement.scheduler import PlacementSearch, Scheduler, Unschedulable
 from node.state import Allocations
+from node.steps import Steps
 
 MAX_EXPLAINED = 100
 """Maximum number of containers explained per service; the reasons repeat."""

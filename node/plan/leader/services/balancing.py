@@ -11,12 +11,13 @@ import msgspec
 from node.commands import MoveContainer
 from node.model import Container, Host, Service, State
 from node.plan.engine_health import is_engine_responsive
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.explaining import compare, without_containers
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
 from node.state import Allocations
 from node.state.service_states import STEADY_STATES
+from node.steps import Steps
 
 BALANCE_LABEL = "corral.rebalance"
 """A service label. With `yes` or `true`, its containers are rebalanced automatically after a host joins or returns."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node.commands import RollBackFailedUpgrade
 from node.model import Container, DependencyCondition, Service
-from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import set_status, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
@@ -20,6 +20,7 @@ from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.tables.upgrades import can_be_withdrawn
 from node.state.units import resolve_sidekick_name
+from node.steps import Steps
 
 _GOALS = {"started": "start", "healthy": "be healthy", "completed": "complete"}
 _MID_UPGRADE = ("upgrading", "canceling-upgrade", "canceled-upgrade")

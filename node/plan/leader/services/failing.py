@@ -8,9 +8,10 @@ from collections.abc import Sequence
 
 from node.commands import MoveContainer
 from node.model import Container, Service
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.staying import why_unit_pinned
 from node.state.service_states import STEADY_STATES
+from node.steps import Steps
 
 GIVE_UP_AFTER_MS = 30_000
 """How long a host may try to start a container before another host is tried."""

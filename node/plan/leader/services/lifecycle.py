@@ -18,7 +18,7 @@ from node.commands import (
     SuspendMoveLabels,
 )
 from node.model import Container, Service
-from node.plan.leader.builder import Failure, PlanBuilder, Steps
+from node.plan.leader.builder import Failure, PlanBuilder
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.dependencies import wait_for_dependencies, wait_for_previous_writer
 from node.plan.leader.services.failing import move_failing
@@ -46,6 +46,7 @@ from node.state.rules.affinity import is_global
 from node.state.rules.disposable_providers import needs_suspension
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
+from node.steps import Steps
 
 CANNOT_PLAN = "cannot be planned: see the leader's log"
 """The status message of a service or container whose planning raised an exception."""

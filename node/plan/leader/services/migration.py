@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from node.commands import DelayMove, Placement, SetContainerDesired
 from node.model import Container, Service
-from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_unit_pinned
 from node.plan.leader.services.recovery import BATCH_DIVISOR
@@ -19,6 +19,7 @@ from node.state.resources.slot_volumes import may_leave_data
 from node.state.resources.volumes import anonymous_data
 from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
+from node.steps import Steps
 
 
 def migrate(

@@ -8,11 +8,12 @@ the host may only be rebooting.
 
 from node.model import Container, Host, Service
 from node.plan.engine_health import is_given_up
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.steps import Requeue, has_settled, removal, why_unit_waits
 from node.state.jobs import is_finished_job
+from node.steps import Steps
 
 
 def reschedule_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:

@@ -2,9 +2,10 @@
 
 from node.commands import RestartContainer
 from node.model import Container, RollingRestart, Service
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, find_problem, has_settled, reconcile_scale, set_status
 from node.state.tables.drains import is_past_drain_deadline
+from node.steps import Steps
 
 
 def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Requeue]:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from node.commands import AddContainer, Placement, SetContainerDesired, SetServiceState
 from node.model import Container, Host, Service, ServiceState
 from node.plan.engine_health import GRACE, describe_engine, is_engine_responsive, is_given_up
-from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
+from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.move_delay import move_delay
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_job_waits, why_pinned
@@ -26,6 +26,7 @@ from node.state.resources.volumes import anonymous_data, has_local_data
 from node.state.tables.containers import service_container_name
 from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import container_health, is_still_initializing, service_health, unhealthy_reason
+from node.steps import Steps
 
 Requeue = Literal["change", "room", "stack", "next plan"]
 """The event after which a service or container must be planned again.

@@ -7,7 +7,7 @@ the smaller of the initial and the final scale.
 
 from node.commands import UpdateService
 from node.model import Container, Service, ToServiceUpgrade
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.failed_upgrades import stuck_rollback_advice
 from node.plan.leader.services.steps import (
     Requeue,
@@ -20,6 +20,7 @@ from node.plan.leader.services.steps import (
     units_of,
 )
 from node.state.service_states import STATE_TRAITS
+from node.steps import Steps
 
 
 def next_scales(old: int, new: int, final: int, batch: int) -> tuple[int, int]:

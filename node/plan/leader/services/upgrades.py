@@ -15,7 +15,7 @@ import msgspec
 
 from node.commands import Placement, SetContainerDesired
 from node.model import Container, Service, Upgrade
-from node.plan.leader.builder import PlanBuilder, Steps
+from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.placement.staying import why_pinned
 from node.plan.leader.services.failed_upgrades import (
@@ -42,6 +42,7 @@ from node.state.sidekick_upgrades import find_primary, may_keep_primary
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
 from node.state.units import launches_of
+from node.steps import Steps
 
 Phase = Literal["waiting", "swapping", "done", "lost"]
 """The progress of one slot.

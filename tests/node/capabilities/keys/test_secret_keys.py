@@ -32,9 +32,9 @@ from node.model.secret_purposes import password_purpose
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import SealedLogin
 from node.plan.host.secret_keys import AnyKeyTask
-from node.plan.leader.builder import Steps
 from node.runtime.supervisor import Supervisor
 from node.state.secrets import keys_of
+from node.steps import Steps
 from protocol.seal import new_private_key, public_of
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import admit, launch

@@ -15,7 +15,7 @@ from node.capabilities.volumes.plan.backups import (
 )
 from node.commands import CreateVolumeTask, RemoveService
 from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State
-from node.plan.leader.builder import finish
+from node.steps import finish
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import NOW
 from tests.node.plan.leader.services.test_recovery import settled

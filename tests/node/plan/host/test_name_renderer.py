@@ -23,8 +23,8 @@ from node.model import (
 )
 from node.plan.host import aliases
 from node.plan.host.names import NameRenderer, NameTable, render_names
-from node.plan.leader.builder import Steps
 from node.state.tables.service_links import MAX_LINKS
+from node.steps import Steps
 from protocol.ids import NodeId
 from tests.fakes.crowds import STEP, timed
 from tests.fakes.states import found, launch, node_id

@@ -4,10 +4,10 @@ import pytest
 
 from node.commands import AdmitHost, AnyCommand, RaiseFeatureLevel, RemoveHost
 from node.model import Refused, State
-from node.plan.leader.builder import finish
 from node.plan.leader.features import explain_needed_level, plan_feature_level
 from node.ports import MemberView
 from node.state import apply
+from node.steps import finish
 from protocol.ids import NodeId
 from tests.fakes.states import done, grown, node_id
 

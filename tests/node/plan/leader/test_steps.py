@@ -12,11 +12,11 @@ from node.consensus.output_order import APPLY_BYTES_PER_STEP
 from node.model import ContainerStatus, State
 from node.plan.host.agent import MAX_PENDING_STEPS, host_steps, split_report
 from node.plan.host.agent_steps import AgentMemory
-from node.plan.leader.builder import Steps
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import RESYNC_INTERVAL_MS, ClusterView, Planner, Round
 from node.ports import EngineContainer
 from node.state.rules.configs import MAX_PORTS, MAX_SCALE
+from node.steps import Steps
 from protocol.raft.messages import Config, make_config
 from tests.fakes.crowds import HOSTS, STEP, crowd, full_cluster, make_alone, make_service, timed
 from tests.fakes.states import launch, node_id

@@ -10,8 +10,8 @@ from node import commands as c
 from node.model import LaunchConfig, Sidekick, State
 from node.plan.host.agent_steps import Start
 from node.plan.host.twins import Twins
-from node.plan.leader.builder import finish
 from node.state.resources.inherited_mounts import effective_launches
+from node.steps import finish
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import NOW, planned
 from tests.node.plan.host.test_twins import NFS, SHARED, created, plan

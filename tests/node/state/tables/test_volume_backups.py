@@ -26,13 +26,13 @@ from node.capabilities.volumes.plan.backups import (
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
-from node.plan.leader.builder import finish
 from node.state.resources.volume_limits import AT_LIMIT, MAX_VOLUME_USES
 from node.state.resources.volumes import data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, ON_HOST, ON_LABEL, pinned_to
 from node.state.rules.backups import effective_settings, own_settings
 from node.state.secrets import keys_of
 from node.state.tables.volume_backups import MAX_OPEN
+from node.steps import finish
 from protocol.seal import new_private_key, public_of
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE

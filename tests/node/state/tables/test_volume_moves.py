@@ -7,11 +7,11 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Container, RefusedError, State
-from node.plan.leader.builder import finish
 from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
 from node.state import apply
 from node.state.resources.migration_groups import MAX_GROUP_VOLUMES
 from node.state.tables.volume_moves import MAX_MOVES
+from node.steps import finish
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack
 from tests.node.state.tables.test_volume_backups import rescue, task, with_database

@@ -8,12 +8,12 @@ from hypothesis import given, settings, strategies as st
 
 from node.commands import Placement, SetHostState, UpdateHost, UpdateService
 from node.model import State
-from node.plan.leader.builder import finish
 from node.plan.leader.placement.explaining import MAX_EXPLAINED, Explanation, explain
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.services.balancing import find_moves
 from node.state import Allocations, apply
 from node.state.rules.affinity import RULE_PREFIX
+from node.steps import finish
 from tests.fakes.crowds import STEP, full_cluster, timed
 from tests.fakes.invariants import contents
 from tests.fakes.states import done, launch, with_service
