@@ -24,7 +24,7 @@ from node.cli.reach import Target
 from node.cli.session import ApiSession
 from node.membership.bootstrap import ClusterSettings
 from node.model import Cluster, Host, State
-from node.state.host_removal import summarize_data
+from node.state.host_removal import summarize_given_up
 from node.state.secrets import secret_rows
 from node.store.errors import StoreFailedError
 from protocol.pki import certificate_from_der, certificate_to_pem
@@ -134,10 +134,9 @@ def _effects(
         " removed since count again.",
         f"This machine becomes {me.name} at {me.address}, in {state.environments[me.environment_id].name}.",
     ]
-    for host_id, outcome in outcomes.items():
+    for host_id, found in summarize_given_up(state, outcomes).items():
         host = state.hosts[host_id]
-        why = "does not answer" if outcome == "silent" else "trusts another CA"
-        found = summarize_data(state, host_id, is_given_up=True)
+        why = "does not answer" if outcomes[host_id] == "silent" else "trusts another CA"
         data = f"; services wait for its data: {found}" if found else ""
         fate = "rejoins, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
         lines.append(f"{host.name} at {host.address} {fate}.")

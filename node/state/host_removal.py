@@ -3,13 +3,14 @@
 The *orchestrator* is an environment's Kubernetes or Swarm. A *control host* runs etcd or is a Swarm manager.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
-from node.state.rules.untracked_data import untracked_on_host
+from node.state.rules.untracked_data import UntrackedUse, find_untracked_data, untracked_on_host
+from node.steps import Steps, finish
 
 MAX_NAMED = 10
 """Maximum number of volumes named in a message, and of services and containers named for each volume."""
@@ -48,13 +49,16 @@ def is_only_control(state: State, host: Host) -> bool:
     return host.orchestrator is not None and host.orchestrator.is_control and not _other_controls(state, host)
 
 
-def describe_host_data(state: State, host: Host, *, is_given_up: bool = False) -> list[str]:
+def describe_host_data(
+    state: State, host: Host, untracked: Iterable[UntrackedUse] = (), *, is_given_up: bool = False
+) -> list[str]:
     """Describe the data that removing `host` would lose, one string for each volume or folder.
 
     If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first. It says
-    how to save them, unless a recovery gives the host up (`is_given_up`).
+    how to save them, unless a recovery gives the host up (`is_given_up`). Next is what the host may have of the
+    cluster's `untracked` data.
     """
-    found = describe_data(state, data_on_host(state, host.id))
+    found = untracked_on_host(state, untracked, host) + describe_data(state, data_on_host(state, host.id))
     if not is_only_control(state, host):
         return found
     chosen = state.environments[host.environment_id].orchestration
@@ -63,9 +67,18 @@ def describe_host_data(state: State, host: Host, *, is_given_up: bool = False) -
     return [f"all objects of {name}{advice}", *found]
 
 
-def summarize_data(state: State, host_id: int, *, is_given_up: bool = False) -> str:
-    """Return the data that is lost with a host in one line; empty if there is none."""
-    return abbreviate(describe_host_data(state, state.hosts[host_id], is_given_up=is_given_up), MAX_NAMED)
+def summarize_data(state: State, host_id: int) -> str:
+    """Return the tracked data that is lost with a host in one line; empty if there is none."""
+    return abbreviate(describe_host_data(state, state.hosts[host_id]), MAX_NAMED)
+
+
+def summarize_given_up(state: State, host_ids: Iterable[int]) -> dict[int, str]:
+    """Return one line for each host that a recovery gives up, with its tracked and untracked data; empty for none.
+
+    This is slow for a large state.
+    """
+    uses, hosts = finish(find_untracked_data(state)), (state.hosts[each] for each in host_ids)
+    return {host.id: abbreviate(describe_host_data(state, host, uses, is_given_up=True), MAX_NAMED) for host in hosts}
 
 
 def check_safe_to_remove(state: State, host: Host) -> None:
@@ -80,10 +93,11 @@ def check_safe_to_remove(state: State, host: Host) -> None:
         raise RefusedError("Conflict", f"{why}; to go on all the same, add loseData=true")
 
 
-def check_no_untracked_data(state: State, host: Host) -> None:
-    """Raise RefusedError if `host` has `untracked_on_host`. A consent covers its other data, so that is named too."""
-    if untracked := untracked_on_host(state, host.id):
-        data = abbreviate([*untracked, *describe_host_data(state, host)], MAX_NAMED)
+def check_no_untracked_data(state: State, host: Host) -> Steps[None]:
+    """Raise RefusedError if `host` may have untracked data. A consent covers its other data, so that is named too."""
+    uses = yield from find_untracked_data(state)
+    if any(each.may_be_on(host) for each in uses):
+        data = abbreviate(describe_host_data(state, host, uses), MAX_NAMED)
         message = f"only {host.name} has {data}: see `node problems`; to give up what has no backup, add loseData=true"
         raise RefusedError("Conflict", message, "loseData")
 
@@ -113,15 +127,15 @@ def _is_needed_by_etcd(state: State, host: Host) -> bool:
     return host.id in voters and 2 * others <= len(voters)
 
 
-def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> RemoveHost:
+def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> Steps[RemoveHost]:
     """Return the command that removes a host, on behalf of the user named `who`.
 
     Unless the user has consented with `lose_data`, raise RefusedError if data or the orchestrator's quorum would be
-    lost.
+    lost. Yields to let other tasks run.
     """
     try:
         if not lose_data:
-            check_no_untracked_data(state, host)
+            yield from check_no_untracked_data(state, host)
             check_safe_to_remove(state, host)
     except RefusedError as error:
         error.field = "loseData"  # Not in the check itself: replicas of all releases must store the same refusal.

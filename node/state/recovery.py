@@ -15,7 +15,7 @@ from node.model import ClusterRecovery, Host, State
 from node.state.apply import apply
 from node.state.clock import next_time
 from node.state.codec import encode_state
-from node.state.host_removal import describe_host_data
+from node.state.host_removal import summarize_given_up
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import suspend_machines
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
@@ -61,9 +61,9 @@ def recovered_state(
     gone = [host for host in hosts if host.node in lost]
     for host in gone:  # Otherwise each would count on the others for the objects of Swarm or Kubernetes.
         state = apply(state, MarkHostDown(id=host.id, why="it was given up"), at=at).state
-    for host in gone:
-        if not describe_host_data(state, host):  # An orchestrator's majority is lost with or without its row.
-            state = apply(state, RemoveHost(id=host.id, lose_data=True, who="node recover"), at=at).state
+    for host_id, data in summarize_given_up(state, (host.id for host in gone)).items():
+        if not data:  # An orchestrator's majority is lost with or without its row.
+            state = apply(state, RemoveHost(id=host_id, lose_data=True, who="node recover"), at=at).state
     txn = Txn(state, at)
     for host in list(txn.table(Host).values()):
         if host.removed is None and (host.node in lost or host.is_placeholder):

@@ -1747,8 +1747,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "feature level rises despite untracked data",
         "node.state.rules.untracked_data",
-        "is_older = state.feature_level < 5",
-        "is_older = False",
+        "is_older, found = state.feature_level < 5,",
+        "is_older, found = False,",
+        ("services",),
+    ),
+    Bug(
+        "host is given up with the untracked data of a service",
+        "node.state.rules.untracked_data",
+        "if self.host_id is None and isinstance(self.owner, Service):",
+        "if False:",
         ("services",),
     ),
     Bug(

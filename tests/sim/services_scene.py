@@ -23,7 +23,7 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.rules.untracked_data import why_data_holds_level
+from node.state.rules.untracked_data import find_untracked_data, untracked_on_host, why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from node.steps import finish
 from tests.fakes.states import done
@@ -683,6 +683,8 @@ class ServicesStory:
         self._ask(c.SetHostState(id=home, state="inactive"))
         self._by_hand(next(row for row in world.rows() if row.service_id == service), "removed")
         await self._wait(20)
+        at_risk = untracked_on_host(world.state, finish(find_untracked_data(world.state)), world.state.hosts[home])
+        self._require("/var/pg" in str(at_risk), "its host could be removed unasked")
         self._ask(c.SetHostState(id=home, state="active"))
         await self._until(lambda: (service, 1) in self._serving(), "the older database does not return")
         self._require({row.host_id for row in world.rows() if row.service_id == service} == {home}, "it starts empty")

@@ -17,7 +17,7 @@ from node.api.definitions.common import (
     rows_of,
     text_or_keep,
 )
-from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.field_flags import NULLABLE, UPDATE
 from node.api.definitions.hardware import info_of
@@ -29,6 +29,7 @@ from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.usage import USAGE_FILE
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import awaited_host_report, drain_values, pods_left
+from node.api.derived.index import Index
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
@@ -38,10 +39,12 @@ from node.model.hosts import VOTE_LABEL
 from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
+from node.runtime.slices import in_slices
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import capacity_of, reserved_on
-from node.state.rules.untracked_data import untracked_on_host
+from node.state.rules.untracked_data import UntrackedUse, find_untracked_data
 from node.state.tables.clouds import machine_of_host
+from node.steps import Steps
 
 MAX_LISTED = 100
 """Most volumes and folders that a `hostData` response names."""
@@ -136,8 +139,12 @@ def _update(call: Call, row: Host, data: Input) -> UpdateHost:
     )
 
 
-def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
-    removal = host_removal(call.state, row, lose_data=call.query.get("loseData") == "true")
+def _remove(call: Call, row: Host, data: Input | None = None) -> Deferred:
+    return lambda access: _checked_removal(call, row)
+
+
+async def _checked_removal(call: Call, row: Host) -> RemoveHost:
+    removal = await in_slices(host_removal(call.state, row, lose_data=call.query.get("loseData") == "true"))
     if (machine := machine_of_host(call.state, row)) is None:
         return removal
     if call.caller.kind != "admin":
@@ -148,8 +155,12 @@ def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
     return replace(removal, machine=fate)
 
 
+def _untracked_uses(index: Index) -> Steps[list[UntrackedUse]]:
+    return find_untracked_data(index.state)
+
+
 def _data_values(call: Call, row: Host) -> Values:
-    found = describe_host_data(call.state, row) + untracked_on_host(call.state, row.id) if row.removed is None else []
+    found = describe_host_data(call.state, row, call.index.found(_untracked_uses)) if row.removed is None else []
     return {"count": len(found), "volumes": found[:MAX_LISTED], "isOnlyControl": is_only_control(call.state, row)}
 
 
@@ -231,7 +242,12 @@ HOST = Definition(
         ),
         Relationship("instances", "instance", _containers, many=True),
         Relationship("ipAddresses", "ipAddress", _addresses, many=True),
-        Relationship("localData", "hostData", lambda call, row: row),
+        Relationship(
+            "localData",
+            "hostData",
+            lambda call, row: row,
+            prepare=lambda call, row: call.index.precompute(_untracked_uses),
+        ),
         Relationship("physicalHost", "physicalHost", lambda call, row: physical_host_of(row)),
         Relationship("serviceEvents", "serviceEvent", no_rows, many=True),
         Relationship("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),

@@ -19,7 +19,6 @@ from node.http.server.errors import ApiError
 from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
 from node.plan.leader.self_upgrade import has_trouble
 from node.runtime.slices import in_slices
-from node.state.rules.disposable_providers import why_level_waits
 from node.state.rules.untracked_data import why_data_holds_level
 
 MAX_PART_CHARS = 768 * 1024
@@ -110,7 +109,7 @@ async def _upload(call: Call, row: Cluster, data: Input) -> Cluster:
 def _finish(call: Call, row: Cluster, data: Input) -> Deferred:
     # The state cannot refuse this: after a rollback, the earlier release would replay the command and accept it.
     async def command(access: object) -> FinishClusterUpgrade:
-        if why := why_level_waits(call.state) or await in_slices(why_data_holds_level(call.state)):
+        if why := await in_slices(why_data_holds_level(call.state)):
             raise ApiError("Conflict", why)
         return FinishClusterUpgrade()
 

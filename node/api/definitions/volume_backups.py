@@ -150,7 +150,7 @@ def _create(call: Call, data: Input) -> Creation:
         )
         dead = call.state.hosts.get(command.dead_host_id)
         if dead and dead.environment_id == environment_id and not command.lose_data:
-            check_no_untracked_data(call.state, dead)
+            await in_slices(check_no_untracked_data(call.state, dead))
         if command.operation == "restore" and call.confinement is not None:
             await _check_own_snapshots(call, command)
         return await _with_consistency(call.state, command, known, data) if command.operation == "backup" else command

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Meta
 
 from node.model import BackupRepository, Certificate, RegistryCredential, Secret, State
-from node.state.host_removal import summarize_data
+from node.state.host_removal import summarize_given_up
 from protocol.ids import NodeId
 from protocol.raft.messages import MAX_INT64, MAX_VOTERS
 from protocol.raft.quorum import majority
@@ -146,7 +146,8 @@ def describe_recovery(before: State, after: State, survey: Survey, founder: Node
     """Summarize a recovery that leads from `before`, the state at the end of the founder's log, to `after`."""
     names, lost = host_names(before), lost_voters(survey, founder)
     hosts = [host for host in before.hosts.values() if host.removed is None]
-    data = {host.name: summarize_data(after, host.id, is_given_up=True) for host in hosts if host.node in lost}
+    summaries = summarize_given_up(after, (host.id for host in hosts if host.node in lost))
+    data = {before.hosts[host_id].name: summary for host_id, summary in summaries.items()}
     return RecoveryPlan(
         founder=founder,
         founder_name=names[founder],

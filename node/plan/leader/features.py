@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from node.commands import RaiseFeatureLevel
 from node.model import Host, State
 from node.ports import MemberView
-from node.state.rules.disposable_providers import why_level_waits
+from node.state.rules.disposable_providers import level_blockers
 from node.state.rules.untracked_data import why_data_holds_level
 from node.steps import Steps
 from protocol.ids import NodeId
@@ -23,7 +23,7 @@ def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> St
     """
     hosts = [host for host in state.hosts.values() if host.removed is None]
     common = min((_level_of(host, members) for host in hosts), default=0)
-    if common <= state.feature_level or state.cluster.is_level_held or why_level_waits(state):
+    if common <= state.feature_level or state.cluster.is_level_held:
         return ()
     if (yield from why_data_holds_level(state)):
         return ()
@@ -36,7 +36,8 @@ def explain_needed_level(state: State, members: Mapping[NodeId, MemberView], lev
     if not behind and state.cluster.is_level_held:
         return "this is new in a release that can still be rolled back: `node upgrade --finish` turns it on"
     if not behind:
-        return why_level_waits(state) or "the new features are not on yet: see `node problems`, or try again"
+        reasons = (f"{what}: {advice}" for _, what, advice in level_blockers(state))
+        return next(reasons, "the new features are not on yet: see `node problems`, or try again")
     releases = sorted({members[host.node].version for host in behind if host.node in members})
     run = f"run{'s' if len(behind) == 1 else ''} release {_join(releases)}" if releases else "did not say which it runs"
     return (

@@ -146,11 +146,6 @@ def _explain_earlier_copy(state: State, copy: EarlierCopy) -> tuple[str, str]:
     )
 
 
-def why_level_waits(state: State) -> str | None:
-    """Return an error message for the first of the `level_blockers`, or None if there is none."""
-    return next((f"{what}: {advice}" for _, what, advice in level_blockers(state)), None)
-
-
 def suspended_providers(unit: Mapping[str, LaunchConfig]) -> dict[str, LaunchConfig]:
     """Return the new configs of the providers in `unit` that lack consent, by name."""
     names = sorted({provider for _, provider in _unaccepted(unit)})

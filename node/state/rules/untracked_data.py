@@ -10,7 +10,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from node.model import Container, Host, LaunchConfig, Service, State
-from node.state.resources.inherited_mounts import InheritedMounts, effective_launches, unit_by_name
+from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
 from node.state.resources.volumes import (
@@ -25,8 +25,11 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.affinity import RULE_PREFIX, is_global
 from node.state.rules.databases import mounted_data_directory, untracked_data_directory
-from node.state.rules.disposable_providers import with_suspended_labels
+from node.state.rules.disposable_providers import level_blockers, with_suspended_labels
 from node.state.service_states import STATE_TRAITS
+
+ROWS_PER_STEP = 1000
+"""Most containers that a search passes over before it lets other tasks run."""
 
 
 class UntrackedData(NamedTuple):
@@ -43,6 +46,25 @@ class UntrackedData(NamedTuple):
     def advice(self) -> str:
         """The `remedy`, and how to give the data up instead."""
         return f"{self.remedy}; if all its data is disposable, add the label {MOVE_LABEL}=always"
+
+
+class UntrackedUse(NamedTuple):
+    """Untracked data, with the service or stand-alone container that owns it."""
+
+    owner: Service | Container
+    data: UntrackedData
+    host_id: int | None = None
+    """The host that is known to have the data. None if only a config shows it."""
+
+    def may_be_on(self, host: Host) -> bool:
+        """Whether `host` may have the data. Nothing records where the earlier containers of a service have run."""
+        if self.host_id is None and isinstance(self.owner, Service):
+            return self.owner.create_index > 0 and self.owner.environment_id == host.environment_id
+        return self.host_id == host.id
+
+    def owner_name(self, state: State) -> str:
+        """Return the owner's name, which is `stack/service` for a service."""
+        return self.owner.title if isinstance(self.owner, Container) else path_of(state, self.owner.id)
 
 
 _ANONYMOUS = UntrackedData(
@@ -73,47 +95,49 @@ def previous_launches(service: Service) -> tuple[LaunchConfig, ...]:
     return effective_launches(upgrade.previous, upgrade.previous_sidekicks) if upgrade else ()
 
 
-def untracked_on_host(state: State, host_id: int) -> list[str]:
-    """Describe the untracked data of a host's containers. For the API only: Corral 0.4 refuses no command for it."""
-    rows = (row for row in state.containers.values() if row.host_id == host_id and row.removed is None)
-    mounts, found = InheritedMounts(state), list[str]()
-    for row in (each for each in rows if state.feature_level < 5 or reports_untracked_volumes(each)):
-        if data := _ANONYMOUS if _may_have_more_volumes(state, row) else untracked_in([mounts.effective(row).launch]):
-            found.append(f"{data.place} ({row.title})")
+def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse]]:
+    """Return the untracked data of all environments; an owner may be repeated. Yields to let other tasks run."""
+    is_older, found = state.feature_level < 5, list[UntrackedUse]()
+    for service in (each for each in state.services.values() if each.removed is None) if is_older else ():
+        found += [UntrackedUse(service, data)] if (data := _of_service(service)) else []
+        yield
+    for host in state.hosts.values() if is_older else ():
+        services = (state.services[each] for each in _services_with_full_slots(state, host))
+        found += (UntrackedUse(each, _ANONYMOUS, host.id) for each in services)
+        yield
+    for number, row in enumerate(state.containers.values(), 1):
+        is_suspect = row.removed is None and (is_older or reports_untracked_volumes(row))
+        if is_suspect and (data := _of_container(state, row)):
+            found.append(UntrackedUse(state.services.get(row.service_id or 0, row), data, row.host_id))
+        if is_suspect or number % ROWS_PER_STEP == 0:
+            yield
     return found
 
 
-def find_untracked_data(state: State) -> Iterator[tuple[Service | Container, UntrackedData] | None]:
-    """Yield the services and containers with untracked data, some repeatedly; None lets other tasks run."""
-    is_older = state.feature_level < 5
-    for service in (each for each in state.services.values() if each.removed is None) if is_older else ():
-        data = _of_service(service)
-        yield (service, data) if data else None
-    for host in state.hosts.values() if is_older else ():
-        yield from ((state.services[each], _ANONYMOUS) for each in _services_with_full_slots(state, host))
-        yield None
-    for row in state.containers.values():
-        if row.desired != "removed" and (is_older or reports_untracked_volumes(row)):
-            data = _of_container(state, row)
-            yield (state.services.get(row.service_id or 0, row), data) if data else None
+def untracked_on_host(state: State, uses: Iterable[UntrackedUse], host: Host) -> list[str]:
+    """Describe those of `uses` that a host may have. Command handlers must not ask this, since Corral 0.4 does not."""
+    found = {(each.owner_name(state), each.data.place): each.host_id for each in uses if each.may_be_on(host)}
+    return [f"{place} ({name}{'' if known else ', if it has run there'})" for (name, place), known in found.items()]
 
 
-def explain_untracked(state: State, owner: Service | Container, data: UntrackedData) -> tuple[str, str]:
-    """Return a description and advice for an item of `find_untracked_data`."""
-    name = owner.title if isinstance(owner, Container) else path_of(state, owner.id)
+def explain_untracked(state: State, use: UntrackedUse) -> tuple[str, str]:
+    """Return a description of untracked data, and advice."""
+    name, data = use.owner_name(state), use.data
     what = data.describe(name) + (", and the features of this release wait for that" if state.feature_level < 5 else "")
-    if isinstance(owner, Container):
+    if isinstance(use.owner, Container):
         return what, f"create it again on its host: {data.advice}"
-    return what, data.advice + (f"; then run `node service finish {name}`" if owner.upgrade else "")
+    return what, data.advice + (f"; then run `node service finish {name}`" if use.owner.upgrade else "")
 
 
 def why_data_holds_level(state: State) -> Generator[None, None, str | None]:
-    """Return an error message if untracked data keeps the feature level below 5. Yields to let other tasks run."""
-    for found in find_untracked_data(state) if state.feature_level < 5 else ():
-        if found:
-            return ": ".join(explain_untracked(state, *found))
-        yield
-    return None
+    """Return an error message if untracked data or any of the `level_blockers` keeps the feature level below 5.
+
+    Yields to let other tasks run.
+    """
+    for _, what, advice in level_blockers(state):
+        return f"{what}: {advice}"
+    uses = (yield from find_untracked_data(state)) if state.feature_level < 5 else []
+    return ": ".join(explain_untracked(state, uses[0])) if uses else None
 
 
 def untracked_losses(

@@ -8,6 +8,7 @@ import pytest
 from node.commands import MarkHostDown, ReportOrchestrator
 from node.model import Change, OrchestratorStatus, State
 from node.state.host_removal import host_removal
+from node.steps import finish
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -97,7 +98,7 @@ def test_refused_leave_names_the_option_that_overrides_it(
     swarm: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def leave(*, force: bool, lose_data: bool) -> None:
-        host_removal(served.replica.state, served.replica.state.hosts[1], lose_data=lose_data)
+        finish(host_removal(served.replica.state, served.replica.state.hosts[1], lose_data=lose_data))
 
     monkeypatch.setattr(served.chores, "leave", leave)
     report(served, 2, **CONTROL)

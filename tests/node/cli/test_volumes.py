@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from node import commands as c
 from node.ports import EngineVolume
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
-from node.state.rules.disposable_providers import why_level_waits
+from node.state.rules.untracked_data import why_data_holds_level
+from node.steps import finish
 from tests.fakes.sealed import give_key
 from tests.fakes.states import with_service, with_stack
 from tests.node.cli.conftest import Typed
@@ -165,9 +166,9 @@ def test_earlier_copy_that_holds_back_the_level_is_removed_only_by_name(
     served.replica.restore(replace(state, hosts={**state.hosts, 1: replace(state.hosts[1], volumes=((name, 1),))}))
     served.engine.named_volumes["data"] = EngineVolume("data", name == "data", 2048)
     assert typed("volume", "prune", "--yes", "--json").json == []
-    assert f"node volume rm h1:{name}" in str(why_level_waits(served.replica.state))
+    assert f"node volume rm h1:{name}" in str(finish(why_data_holds_level(served.replica.state)))
     assert typed("volume", "rm", f"h1:{name}", "--yes").code == 0
-    assert why_level_waits(served.replica.state) is None
+    assert finish(why_data_holds_level(served.replica.state)) is None
 
 
 def test_earlier_copy_stays_while_another_service_needs_it_for_a_rollback(typed: Typed, served: Served) -> None:
@@ -177,6 +178,6 @@ def test_earlier_copy_stays_while_another_service_needs_it_for_a_rollback(typed:
     writer = replace(WRITER, valid_host_ids=(2,))
     served.replica.restore(after(with_service(state, launch=writer, sidekicks=provider("always"), scale=1)))
     served.engine.named_volumes["data"] = EngineVolume("data", True, 2048)
-    assert "node volume rm h1:data" in str(why_level_waits(served.replica.state))
+    assert "node volume rm h1:data" in str(finish(why_data_holds_level(served.replica.state)))
     refused = typed("volume", "rm", "h1:data", "--yes")
     assert (refused.code, "/other" in refused.err, "data" in served.engine.named_volumes) == (1, True, True)

@@ -33,10 +33,9 @@ def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:
 
 
 def _check_all_data_moves(state: State, group: MigrationGroup) -> Steps[None]:
-    for found in find_untracked_data(state):
-        yield
-        if found and isinstance(found[0], Service) and found[0].id in group.service_ids:
-            raise RefusedError("Conflict", ": ".join(explain_untracked(state, *found)))
+    for use in (yield from find_untracked_data(state)):
+        if isinstance(use.owner, Service) and use.owner.id in group.service_ids:
+            raise RefusedError("Conflict", ": ".join(explain_untracked(state, use)))
 
 
 def check_arrival(state: State, source: Host, target: Host, group: MigrationGroup) -> Steps[None]:

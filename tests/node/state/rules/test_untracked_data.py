@@ -1,5 +1,6 @@
 """Nothing with untracked data reaches feature level 5, and the upgrade that mends it loses nothing unasked."""
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -8,9 +9,12 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import LaunchConfig, Sidekick, State
+from node.state.host_removal import summarize_given_up
+from node.state.recovery import recovered_state
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING
 from node.state.resources.volumes import MAX_NAME, MAX_TRACKED_MOUNTS, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
+from protocol.ids import Index
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
 from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, REPLACE, after, hosts
@@ -142,8 +146,9 @@ def test_unfinished_mend_starts_nothing_elsewhere_unless_it_says_so(labels: dict
     assert hosts(after(older(server(SYSTEM)), CLOSE, mend, c.RemoveHost(id=1, lose_data=True))) == placed
 
 
-async def test_host_is_not_removed_rescued_or_emptied_without_naming_the_data() -> None:
-    client = Site(state=after(older(server((*SYSTEM, "log:/log"))), CLOSE)).client
+@pytest.mark.parametrize("scale", [0, 1])
+async def test_host_is_not_removed_rescued_or_emptied_without_naming_the_data(scale: int) -> None:
+    client = Site(state=after(older(server((*SYSTEM, "log:/log"))), replace(DOWN, scale=scale), CLOSE)).client
     rescue = {"operation": "restore", "hostId": "1h2", "deadHostId": "1h1", "volumes": ["log"]}
     answers = (
         await client.get(f"{PROJECT}/hosts/1h1/localdata"),
@@ -159,3 +164,21 @@ def test_global_service_returns_to_its_hosts_but_starts_on_no_other() -> None:
     assert hosts(state) == hosts(after(reported(done(state, REPLACE), status="gone"))) == [1]
     mend = c.UpgradeService(id=1, launch=server(OWN, labels=ON_LABEL))
     assert hosts(after(state, mend, c.FinishUpgrade(id=1))) == [1, 2]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("host", [1, 2])
+async def test_any_host_may_have_what_earlier_containers_have_left(kind: str, host: int) -> None:
+    state = replace(after(older(server(KINDS[kind][0])), DOWN, replace(CLOSE, id=host)), containers={})
+    client, path = Site(state=state).client, f"{PROJECT}/hosts/1h{host}?action=remove"
+    assert "shop/web" in str((await client.post(path, {})).body)
+    assert (await client.post(f"{path}&loseData=true", {})).status == 202
+    recovered = recovered_state(state, node_id(3), Index(99), [node_id(host)], NOW, Random(1))
+    assert recovered.hosts[host].is_placeholder
+    assert "if it has run there" in summarize_given_up(recovered, [host])[host]
+
+
+def test_data_of_a_container_or_of_a_service_that_never_ran_concerns_no_other_host() -> None:
+    state = with_service(with_stack(grown(feature_level=4)), launch=server(SYSTEM), scale=0)
+    state = after(state, c.CreateContainer(uuid="a", environment_id=5, name="a", launch=server(SYSTEM)))
+    assert summarize_given_up(state, [1, 2]) == {1: "/var/lib/mysql through the mount of a system folder (a)", 2: ""}

@@ -362,7 +362,8 @@ def problems_of_untracked_data(state: State) -> Iterator[Problem | None]:
             advice=advice,
         )
 
-    return (warning(each[0], *explain_untracked(state, *each)) if each else None for each in find_untracked_data(state))
+    for use in (yield from find_untracked_data(state)):
+        yield warning(use.owner, *explain_untracked(state, use))
 
 
 def notices_of_suspended_labels(state: State) -> Iterator[Problem | None]:
