@@ -341,6 +341,8 @@ def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: Inst
         cluster.node("h1", "volume", "repository", "set", str(lab.layout.folder / "backups"))
         saved = lab.exec("h1", [CORRAL, "volume", "backup", "older"], check=False, timeout=PATIENCE)
         assert (saved.returncode, "the backup is incomplete" in saved.stderr) == (1, True), saved.stderr
+        assert "the backup is incomplete" in cluster.node("h1", "volume", "tasks")
+        assert "after the first 16" in cluster.node("h1", "volume", "restore", "/var/lib/files", "--dry-run")
         emptied = database.compose("up -d", db=server | {"volumes": ["data:/host/pg"]})
         assert (emptied.returncode > 0, "without its data in /var/lib/pg" in emptied.stderr) == (True, True), (
             emptied.stderr

@@ -114,7 +114,11 @@ def _volume_values(state: State, found: HostVolume) -> Values:
     users += (row.title for row in found.writers if row.service_id is None)
     is_shared = is_within(found.volume.name, shared_folders(state.settings))
     where = {"hostId": format_id("host", found.host.id), "host": found.host.name, "isShared": is_shared}
-    group = {"consistencyGroup": found.consistency_group, "writers": sorted(found.precedences)}
+    group = {
+        "consistencyGroup": found.consistency_group,
+        "writers": sorted(found.precedences),
+        "untracked": list(found.untracked),
+    }
     return {"volume": found.volume.title, "name": found.volume.name, **where, **group, "users": sorted(set(users))}
 
 
@@ -190,8 +194,8 @@ SNAPSHOT_LIST = Definition(
 )
 _VOLUMES = (
     "the volumes that can be backed up: `volume` (the name in snapshots), `name` (the name in Docker), `hostId`, "
-    "`host`, `isShared`, `users`, `writers` (containers), and a `consistencyGroup` of volumes that are restored "
-    "together"
+    "`host`, `isShared`, `users`, `writers` (containers), a `consistencyGroup` of volumes that are restored "
+    "together, and the writers' `untracked` data, which no backup includes"
 )
 BACKUP_VOLUME_LIST = Definition(
     id="backupVolumeList",

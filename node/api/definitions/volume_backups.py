@@ -16,10 +16,11 @@ from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume, safest_mode, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
+from node.lists import abbreviate
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
 from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
-from node.state.host_removal import check_no_untracked_data
+from node.state.host_removal import MAX_NAMED, check_no_untracked_data
 from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
@@ -105,12 +106,15 @@ async def _with_consistency(
 
 
 async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[str]) -> None:
-    """Raise ApiError if a restore of `titles` would leave out a volume of their consistency groups or writers."""
+    """Raise ApiError if a restore of `titles` would leave out any data of their consistency groups or writers."""
     ties = {each.volume.title: {each.consistency_group, *each.precedences} async for each in with_checkpoints(volumes)}
     restored = {each for title in titles for each in ties.get(title, ())}
-    if left := [title for title, own in ties.items() if title not in titles and not restored.isdisjoint(own)]:
-        danger = f"the same containers write to {left[0]}, and volumes of different times corrupt a database"
-        raise ApiError("Conflict", f"{danger}: restore them together, or confirm this", field="isPartial")
+    untracked = sorted({place for each in volumes if each.volume.title in titles for place in each.untracked})
+    others = [title for title, own in ties.items() if title not in titles and not restored.isdisjoint(own)]
+    if left := abbreviate(untracked + others, MAX_NAMED):
+        danger = f"the same containers write to {left}, and volumes of different times corrupt a database"
+        advice = "see `node problems`" if untracked else "restore them together"
+        raise ApiError("Conflict", f"{danger}: {advice}, or confirm this", field="isPartial")
 
 
 async def _check_own_snapshots(call: Call, command: CreateVolumeTask) -> None:

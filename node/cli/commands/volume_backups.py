@@ -87,7 +87,8 @@ def mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> 
     for each in known:
         for key in filter(None, (each.get("consistencyGroup"), *each.get("writers", ()))):  # Corral 0.4 has neither.
             related[key].append(each["volume"])
-    mixed = []
+    restored = (each for each in known if each["volume"] in chosen)
+    mixed = [", ".join((each["volume"], *each["untracked"])) for each in restored if each.get("untracked")]
     for titles in dict.fromkeys(map(tuple, related.values())):
         backups = {chosen[title].get("backup") or title if title in chosen else None for title in titles}
         if len(backups) > 1:
@@ -189,11 +190,10 @@ def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, comm
     modes is the default.
     """
     groups = group_for_backup(_list_volumes(session, find_repository(session)), volumes)
-    owners = tuple(f"{name}/" for name in volumes)
-    omitted = [each for each in _untracked_data(session) if f"{each['subjectName']}/".startswith(owners)]
     how = {"operation": "backup", "mode": mode, "command": command}
     _run_tasks(session, [{**how, "hostId": min(own)[0], "volumes": sorted(name for _, name in own)} for own in groups])
-    if omitted:
+    owners = tuple(f"{name}/" for name in volumes)  # A service with only untracked data has no task that could fail.
+    if omitted := [each for each in _untracked_data(session) if f"{each['subjectName']}/".startswith(owners)]:
         raise CliError("the backup is incomplete", clean(omitted[0]["what"]), clean(omitted[0]["advice"]))
 
 
@@ -345,7 +345,11 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
         else:
             lost.append(f"{title} ({f'{target.names[0]} has its own' if title in taken else 'no backup'})")
     if not chosen and not lost:
-        raise CliError(f"{clean(dead.names[0])} has no data", None, f"`node host rm {clean(dead.names[0])}` removes it")
+        raise CliError(
+            f"{clean(dead.names[0])} has no data that can be restored",
+            None,
+            f"`node host rm {clean(dead.names[0])}` removes it",
+        )
     if not chosen or (lost and not lose_data):
         way = "add --lose-data to give that up" if chosen else "`node host rm --lose-data` gives its data up"
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
