@@ -15,7 +15,7 @@ import trio
 
 from node import commands as c
 from node.api.calls.call import Call
-from node.api.existing_volumes import check_none_silent, silent_hosts
+from node.api.existing_volumes import awaited_hosts, check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, PullTask, ServiceConfig
@@ -30,7 +30,6 @@ from node.state.resources.volumes import (
     mounts_with_targets,
     sources_of,
 )
-from node.state.rules.affinity import allows_host
 from node.state.rules.databases import database_kind
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.service_kinds import runs_containers
@@ -119,7 +118,7 @@ def _names_of(services: Iterable[ServiceConfig]) -> set[str]:
 async def _check_silent_hosts(
     call: Call, command: c.SingleCommand, new: _Creation, hosts: Sequence[Host], answered: Set[int]
 ) -> None:
-    """Raise ApiError if a service with an anonymous volume could run on a host whose id is not in `answered`.
+    """Raise ApiError if a service with an anonymous volume must wait for a host whose id is not in `answered`.
 
     The other hosts tell which volumes an image declares, after a pull if necessary. An unknown image is refused.
     """
@@ -130,7 +129,7 @@ async def _check_silent_hosts(
     at_risk = [
         (service, launch, allowed)
         async for service in with_checkpoints(each for each in new.services if runs_containers(each))
-        if (allowed := [host for host in silent if allows_host(service.launch.labels, host.rule_labels)])
+        if (allowed := awaited_hosts(launches_of(service.launch, service.sidekicks), silent))
         for launch in launches_of(service.launch, service.sidekicks)
         if not (launch.is_balancer or may_lose_data(launch))
     ]

@@ -289,13 +289,13 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     async for name in with_checkpoints(sorted(asked & fixed.keys())):
         await _check_runs_where_found(call, name, fixed[name], copies.get(name, ()), silent)
     async for name in with_checkpoints(sorted(unconfirmed)):
-        check_none_silent(_allowed(units[name], silent, {}), _title(name))
+        check_none_silent(awaited_hosts(units[name].launches, silent), _title(name))
         _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
-    # What only one host has comes first, since a unit that it ties to that host need not wait for the others.
+    # What only one host has comes first, since it ties its unit to that host.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
         if name not in confirmed:
-            check_none_silent(_allowed(units[name], silent, homes), _title(name))
+            check_none_silent(awaited_hosts(units[name].launches, silent), _title(name))
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
     found = (name for name in names & copies.keys() if units[name].is_global)
@@ -320,7 +320,8 @@ async def _check_runs_where_found(
         if found and not any(_allowed(unit, [host], {}) for host in candidates):
             raise _data_is_elsewhere(name, found)
         if unit.is_global:
-            check_none_silent(_allowed(unit, silent, {}), _title(name), f"add the label {VOLUMES_LABEL}=per-host")
+            remedy = f"add the label {VOLUMES_LABEL}=per-host"
+            check_none_silent(awaited_hosts(unit.launches, silent), _title(name), remedy)
 
 
 def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
@@ -330,6 +331,17 @@ def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
     """
     silent = (host for host in hosts if host.id not in answered and not host.is_placeholder)
     return [host for host in silent if host.labels.get(DATA_SEARCH_LABEL) != "optional"]
+
+
+def awaited_hosts(launches: Sequence[LaunchConfig], silent: Sequence[Host]) -> list[Host]:
+    """Return the `silent` hosts whose answers a unit needs: all, unless it is pinned to a host or requests one.
+
+    Host rules excuse no host, since data that exists only where they forbid the unit to run would refuse it.
+    """
+    if not names_host(launches):
+        return list(silent)
+    allowed = (host for host in silent if all(allows_host(each.labels, host.rule_labels) for each in launches))
+    return [host for host in allowed if requested_host(launches) in (None, host.id)]
 
 
 def check_none_silent(silent: Sequence[Host], data: str, remedy: str = _PIN) -> None:

@@ -458,3 +458,14 @@ async def test_global_reader_hides_no_existing_data_from_a_global_writer() -> No
 async def test_writable_folder_whose_path_is_too_long_to_track_is_refused(access: str, is_refused: bool) -> None:
     answer = await Site().create(dataVolumes=[f"{'/srv' * 64}:/data:{access}"])
     assert (answer.status != 201, "neither back up" in str(answer.body)) == (is_refused, is_refused)
+
+
+@pytest.mark.parametrize(
+    ("labels", "status"),
+    [({}, 409), ({HOST_LABEL: "a=b"}, 409), (GLOBAL | {HOST_LABEL: "a=b"}, 409), (pinned_to("h3", {}), 201)],
+)
+async def test_only_a_pin_excuses_a_silent_host(labels: dict[str, str], status: int) -> None:
+    site = Site(3, state=after(with_service(with_stack(grown(3)), scale=1, launch=having("log", valid_host_ids=(3,)))))
+    site.replica.apply(c.UpdateHost(id=3, labels={"a": "b"}))
+    del site.engines[node_id(2)]
+    assert (await site.create(labels=labels, dataVolumes=["db:/data", "log:/log:ro"])).status == status
