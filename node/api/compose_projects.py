@@ -19,6 +19,7 @@ from node.api.existing_volumes import awaited_hosts, check_none_silent, silent_h
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, PullTask, ServiceConfig
+from node.plan.leader.features import supported_level
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import (
@@ -70,9 +71,9 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
 
     Only a caller who `is_privileged` is told the containers' hosts and data.
     """
-    if call.state.feature_level < SINCE[Kind.COMPOSE_CONTAINERS]:
-        return
     if isinstance(command, c.Batch) or (new := _creation_in(call, command)) is None:
+        return
+    if supported_level(call.state, call.members) < SINCE[Kind.COMPOSE_CONTAINERS]:
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)

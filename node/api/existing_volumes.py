@@ -3,6 +3,9 @@
 The API does this before it submits any command with a launch config. Otherwise the scheduler could choose another host,
 where Docker would create an empty volume or folder of the same name. Only data without a home gets one, so a stale copy
 never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
+
+Below feature level 5 the state must behave as Corral 0.4 does: it records no homes, and lacks the newer rules for data.
+The API then refuses what level 5 would refuse, and wants a pin where level 5 would record a home.
 """
 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
@@ -13,6 +16,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.api.calls.call import Call
 from node.api.derived.index import Index
+from node.api.dry_run import dry_run
 from node.http.server.errors import ApiError
 from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
 from node.model.hosts import DATA_SEARCH_LABEL
@@ -46,15 +50,21 @@ from node.state.rules.bounds import MAX_VOLUMES
 from node.state.rules.kept_data import unmounted_data
 from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.rules.requested_hosts import MOVE_ADVICE
+from node.state.rules.requested_hosts import MOVE_ADVICE, mode_change_losses
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses
+from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses, without_data_of
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
 """Most hosts that an error names."""
 MAX_LABEL_REMOVALS = 8
 """Most services with data that one command takes `corral.move=always` from: the state scans all volumes for each."""
+DATA_RULES_LEVEL = c.RecordVolumeHomes.SINCE
+"""The feature level from which the state records the homes of existing data, and allows only one writer."""
+_DATA_COMMANDS = (
+    *(c.CreateStack, c.UpgradeStack, c.CreateService, c.UpdateService, c.UpgradeService, c.UpgradeToService),
+    *(c.CreateVolumeTask, c.MoveVolume),
+)
 _PIN = "choose one host, as with `node compose up --on HOST` or `node run --host HOST`"
 
 
@@ -120,8 +130,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     deployed = (unit for each in _commands_in(command) for unit in _units_in(call.state, each))
     checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
     await _check_upgrades(call, command)
-    if call.state.feature_level < c.RecordVolumeHomes.SINCE:
-        return
+    if is_older := call.state.feature_level < DATA_RULES_LEVEL:
+        await _check_newer_rules(call, command)
     shared = shared_folders(call.state.settings)
     wanted: dict[int, _Wanted] = {}
     highest: dict[tuple[int, str], tuple[bool, ...]] = {}
@@ -129,6 +139,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
+        names = without_data_of(unit.previous, names) if is_older else names  # `_check_upgrades` has judged that data.
         units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
@@ -137,10 +148,28 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
                 units[name], highest[unit.environment_id, name] = unit, priority
     for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
         for name, found in (await _find_homes(call, environment_id, data, is_privileged=is_privileged)).items():
-            host_ids, for_global = tuple(sorted(found)), data.units[name].is_global
-            await call.node.replica.submit(
-                c.RecordVolumeHomes(name=name, host_ids=host_ids, for_global_service=for_global)
-            )
+            await _record_homes(call, name, data.units[name], tuple(sorted(found)))
+
+
+async def _record_homes(call: Call, name: str, unit: _Unit, host_ids: tuple[int, ...]) -> None:
+    """Record the hosts of the data `name`. If the state cannot do that yet, raise ApiError unless a pin serves too."""
+    if call.state.feature_level >= DATA_RULES_LEVEL:
+        command = c.RecordVolumeHomes(name=name, host_ids=host_ids, for_global_service=unit.is_global)
+        await call.node.replica.submit(command)
+    elif unit.follows_data and not names_host(unit.launches):
+        where = _names([call.state.hosts[each] for each in host_ids])
+        why = "which the scheduler cannot know until the cluster's upgrade is finished"
+        raise ApiError("Conflict", f"{_title(name)} exists on {where}, {why}: {_PIN}")
+
+
+async def _check_newer_rules(call: Call, command: c.AnyCommand) -> None:
+    """Raise the RefusedError that a command about services or their data would get at DATA_RULES_LEVEL."""
+    if any(isinstance(each, _DATA_COMMANDS) for each in _commands_in(command)):
+        await dry_run(_with_data_rules(call.state), command, call.now)
+
+
+def _with_data_rules(state: State) -> State:
+    return replace(state, feature_level=max(state.feature_level, DATA_RULES_LEVEL))
 
 
 def _fixed_data(unit: _Unit, names: Sequence[str]) -> Set[str]:
@@ -158,15 +187,16 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
     At feature level 4 the state can neither record where that data is nor refuse, so each one needs a confirmation.
     So do `untracked_losses`. A confirmation covers all losses of the command, so the error names the others too.
     """
-    count, losses = 0, list[str]()
+    count, losses, newer, records = 0, list[str](), _with_data_rules(call.state), RecordIndex()
     async for upgrade in with_checkpoints(_commands_in(command)):
         if isinstance(upgrade, c.UpgradeService) and (service := call.state.services.get(upgrade.id)):
             rows = call.index.containers_of_service.get(service.id, ())
             data = data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
             count += bool(data.trackable)
-            is_older = call.state.feature_level < c.RecordVolumeHomes.SINCE or any(map(reports_untracked_volumes, rows))
+            is_older = call.state.feature_level < DATA_RULES_LEVEL or any(map(reports_untracked_volumes, rows))
             if is_older and not upgrade.abandon_data:
-                losses += unmounted_data(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
+                losses += unmounted_data(newer, service, rows, upgrade.launch, upgrade.sidekicks)
+                losses += mode_change_losses(newer, records, service, _upgraded(service, upgrade), rows)
                 advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
                 losses += [f"{service.name} {data.warning}: {advice}"] if data.warning else []
                 untracked = untracked_losses(call.state, service, rows, next(_units_in(call.state, upgrade)).launches)
@@ -230,7 +260,12 @@ def _data_is_elsewhere(name: str, homes: Sequence[Host]) -> ApiError:
     )
 
 
-def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig | c.UpgradeService) -> _Unit:
+def _upgraded(service: Service, upgrade: c.UpgradeService) -> Service:
+    by_name = {each.name.lower(): each for each in (*service.sidekicks, *upgrade.sidekicks)}
+    return replace(service, launch=upgrade.launch, sidekicks=tuple(by_name.values()))
+
+
+def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig) -> _Unit:
     launches = launches_of(config.launch, config.sidekicks)
     if sum(len(each.data_volumes) for each in launches) <= MAX_VOLUMES:  # The state has not refused larger ones yet.
         launches = effective_launches(config.launch, config.sidekicks)
@@ -259,10 +294,8 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            by_name = {each.name.lower(): each for each in (*service.sidekicks, *command.sidekicks)}
-            whole = replace(command, sidekicks=tuple(by_name.values()))
-            unit = _unit_of(state.stacks[service.stack_id], service.name, whole)
-            yield unit._replace(previous=launches_of(service.launch, service.sidekicks))
+            unit = _unit_of(state.stacks[service.stack_id], service.name, _upgraded(service, command))
+            yield unit._replace(previous=effective_launches(service.launch, service.sidekicks))
         case c.CreateStack():
             yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):

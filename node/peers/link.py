@@ -196,7 +196,7 @@ class Link:
         if node == self._hooks.me and (handler := self._hooks.handler_of(kind)) is not None:
             caller = PeerCaller(node, "this node", self._hooks.environment_of(node))
             return _payload_of(*await self._run_handler(handler, caller, Frame(kind, 0, payload)))
-        if (level := SINCE.get(kind, 1)) > self._hooks.feature_level():
+        if kind in SINCE and (level := SINCE[kind]) > self._hooks.feature_level():
             raise RequestFailedError(
                 f"this needs feature level {level} on all hosts: upgrade those of earlier releases"
             )

@@ -25,7 +25,7 @@ from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
 from tests.e2e.test_database import SERVER, Database
 from tests.fakes.releases import CANNOT_START, write_wheel
-from tests.labs import own_lab
+from tests.labs import install_docker_compose, own_lab
 
 HOSTS = ("h1", "h2", "h3")
 PLACE = "/var/lib/opt-corral"
@@ -358,3 +358,33 @@ def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: Inst
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"
         assert "/var/lib/pg" in cluster.node("h1", "volume", "backup", "older")
+
+
+@pytest.mark.tier(4)
+def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, tmp_path: Path) -> None:
+    """Docker Compose has a database on h2, and a stopped service of the previous release has untracked data."""
+    variables = {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGDATA": "/host/pg"}
+    older = {"services": {"db": SERVER | {"volumes": ["/var/lib:/host"], "environment": variables}}}
+    with _running(previous, tmp_path) as installed:
+        cluster, lab, database = installed.cluster, installed.cluster.lab, Database(installed.cluster, "theirs")
+        lab.load("postgres", *HOSTS)
+        offer_libraries(installed)
+        lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps(older))
+        lab.exec("h1", [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml", "up", "-d"], timeout=PATIENCE)
+        home = Database(cluster, "older").home()
+        lab.exec("h1", [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml", "scale", "db=0"], timeout=PATIENCE)
+        theirs = [str(install_docker_compose()), "-p", "theirs", "-f", "/run/theirs.yaml"]
+        lab.exec("h2", ["tee", theirs[-1]], input=json.dumps({"services": {"db": SERVER}, "volumes": {"data": {}}}))
+        lab.exec("h2", [*theirs, "up", "-d"])
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+        lab.exec("h2", ["docker", "exec", "theirs-db-1", "psql", "-c", "CREATE TABLE rows AS SELECT 7 AS n"])
+
+        assert "/var/lib/pg" in lab.exec("h1", [CORRAL, "host", "rm", home, "--yes"], check=False).stderr
+        assert "--adopt" in database.compose("up -d", db=SERVER).stderr
+        lab.exec("h2", [*theirs, "down"])
+        assert "theirs_data exists on h2" in database.compose("up -d", db=SERVER).stderr
+        database.compose("up -d --on h2", db=SERVER).check_returncode()
+        database.wait_ready("h2")
+        assert database.sql("h2", "SELECT n FROM rows") == "7"
+        assert "corral.volumes" in database.compose("scale db=2", db=SERVER).stderr
+        assert (database.servers(), installed.level()) == (["db"], FEATURE_LEVEL - 1)

@@ -1164,8 +1164,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "new frame sent before every host knows it",
         "node.peers.link",
-        "if (level := SINCE.get(kind, 1)) > self._hooks.feature_level():",
-        "if (level := SINCE.get(kind, 1)) > 99:",
+        "if kind in SINCE and (level := SINCE[kind]) > self._hooks.feature_level():",
+        "if kind in SINCE and (level := SINCE[kind]) > 99:",
         RELEASES,
     ),
     # Placement and health.

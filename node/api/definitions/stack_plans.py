@@ -13,14 +13,14 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Values, define
+from node.api.dry_run import dry_run
 from node.commands import AnyCommand, CreateStack, DeployRelease, UpgradeStack
 from node.compose.project import to_compose_service
 from node.http.server.errors import ApiError
-from node.model import Change, Done, Refused, RefusedError, Service, Stack, State
+from node.model import Change, Service, Stack, State
 from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import Scheduler, Unschedulable
-from node.runtime.checkpoints import list_off_loop, off_loop
-from node.state.apply import apply
+from node.runtime.checkpoints import list_off_loop
 from node.state.protection import Objection, ProtectionCache, launches_in
 from node.state.resources.domain_claims import claimed_by
 from node.state.rules.affinity import is_global
@@ -95,17 +95,6 @@ def plan_unsupported_error() -> ApiError:
     return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
 
 
-async def _try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[State, Done, tuple[Change, ...]]:
-    """Return the state that a command would lead to, its result and the changed rows; raises its refusal."""
-    # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
-    at = max(now, state.last_at)
-    applied = await off_loop(lambda: apply(state, command, at=at))
-    result = applied.result
-    if isinstance(result, Refused):
-        raise RefusedError(result.code, result.message, result.field)
-    return applied.state, result, applied.changes
-
-
 async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
     """Dry-run a `CreateStack` or `UpgradeStack` command, and return what it would change.
 
@@ -118,7 +107,7 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
         )
     if not isinstance(command, CreateStack | UpgradeStack):
         raise plan_unsupported_error()
-    after, done, changes = await _try_on_copy(call.state, command, call.now)
+    after, done, changes = await dry_run(call.state, command, call.now)
     stack = after.stacks[done.id]
     rows = [row for row in after.services.values() if row.stack_id == stack.id and row.removed is None]
     plan = StackPlan([], [], stack.warnings)

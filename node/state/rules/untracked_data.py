@@ -20,8 +20,10 @@ from node.state.resources.volumes import (
     anonymous_data,
     is_system_path,
     may_lose_data,
+    overlap,
     service_exists,
     untracked_source,
+    writable_sources,
 )
 from node.state.rules.affinity import RULE_PREFIX, is_global
 from node.state.rules.databases import mounted_data_directory, untracked_data_directory
@@ -93,6 +95,12 @@ def previous_launches(service: Service) -> tuple[LaunchConfig, ...]:
     """Return the effective configs that a service's unfinished upgrade replaces; empty without one."""
     upgrade = service.upgrade
     return effective_launches(upgrade.previous, upgrade.previous_sidekicks) if upgrade else ()
+
+
+def without_data_of(launches: Sequence[LaunchConfig], names: Iterable[str]) -> list[str]:
+    """Return the volumes and folders `names`, except those that overlap what a unit writes, tracked or not."""
+    written = writable_sources(launches) | {each.on_host for each in map(untracked_data_directory, launches) if each}
+    return [name for name in names if not any(overlap(name, each) for each in written)]
 
 
 def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse]]:

@@ -12,10 +12,9 @@ from node.plan.leader.placement.filters import Filter
 from node.state import Allocations
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volume_copies import names_host
-from node.state.resources.volumes import may_lose_data, overlap, writable_sources
+from node.state.resources.volumes import may_lose_data
 from node.state.rules.affinity import is_global
-from node.state.rules.databases import untracked_data_directory
-from node.state.rules.untracked_data import previous_launches, untracked_in
+from node.state.rules.untracked_data import previous_launches, untracked_in, without_data_of
 
 
 @dataclass(frozen=True)
@@ -66,7 +65,4 @@ def without_mended_data(service: Service | None, names: Iterable[str]) -> list[s
     Those are on the hosts of the old containers, whatever other hosts have under their names.
     """
     previous = previous_launches(service) if service else ()
-    if not untracked_in(previous):
-        return list(names)
-    mended = writable_sources(previous) | {each.on_host for each in map(untracked_data_directory, previous) if each}
-    return [name for name in names if not any(overlap(name, each) for each in mended)]
+    return without_data_of(previous, names) if untracked_in(previous) else list(names)

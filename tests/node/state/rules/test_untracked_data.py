@@ -113,7 +113,8 @@ async def test_upgrade_asks_unless_it_keeps_the_folder_and_the_host() -> None:
     assert await asks_first(state, OWN, {GLOBAL_LABEL: "true"})
     assert await asks_first(state, OWN, pinned_to("h2", {}))
     assert await asks_first(done(state, DOWN), OWN)
-    for stop in (DOWN, CLOSE, replace(DOWN, scale=2), c.DeactivateService(id=1)):
+    assert await asks_first(after(state, replace(DOWN, scale=2)), OWN, {"corral.volumes": "per-host"})
+    for stop in (DOWN, CLOSE, c.DeactivateService(id=1)):
         assert await asks_first(after(state, stop), OWN)
 
 
