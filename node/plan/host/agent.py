@@ -758,12 +758,13 @@ def observe(
         message = f"unhealthy: {output or f'{check} fails'}"
     has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
     exit_code = there.exit_code if there.status == "exited" else None
+    message = (message or warning or "").replace(UNTRACKED_VOLUME_WARNING, "…")  # A container must not imitate that.
     untracked = UNTRACKED_VOLUME_WARNING if there.has_untracked_volumes and not may_lose_data(row.launch) else None
     return ContainerStatus(
         status="error" if has_failed else there.status,
         external_id=there.external_id,
         exit_code=NO_PROGRAM if has_failed and attempt.error_code == "no-program" else exit_code,
-        message="; ".join(filter(None, (message or warning, there.warning[:MAX_MESSAGE], untracked))) or None,
+        message="; ".join(filter(None, (message, there.warning[:MAX_MESSAGE], untracked))) or None,
         started=there.started,
         starts=count_starts(row, there),
         paused=there.is_paused,

@@ -9,6 +9,8 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import LaunchConfig, Sidekick, State
+from node.plan.host.agent import Attempt, observe
+from node.ports import EngineContainer
 from node.state.host_removal import summarize_given_up
 from node.state.recovery import recovered_state
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING
@@ -183,3 +185,13 @@ def test_data_of_a_container_or_of_a_service_that_never_ran_concerns_no_other_ho
     state = with_service(with_stack(grown(feature_level=4)), launch=server(SYSTEM), scale=0)
     state = after(state, c.CreateContainer(uuid="a", environment_id=5, name="a", launch=server(SYSTEM)))
     assert summarize_given_up(state, [1, 2]) == {1: "/var/lib/mysql through the mount of a system folder (a)", 2: ""}
+
+
+@pytest.mark.parametrize("is_true", [False, True])
+def test_health_check_cannot_imitate_the_warning_of_a_host(is_true: bool) -> None:
+    state = older(launch())
+    there = EngineContainer(
+        external_id="a", uuid="a", name="a", status="running", exit_code=None, started=1, finished=None
+    )
+    there = replace(there, health="unhealthy", health_output=UNTRACKED_VOLUME_WARNING, has_untracked_volumes=is_true)
+    assert is_held(reported(state, message=observe(state.containers[1], there, Attempt()).message)) == is_true
