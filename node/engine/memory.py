@@ -262,7 +262,6 @@ class MemoryEngine:
             started=None,
             finished=None,
             stop_timeout=spec.launch.stop_timeout,
-            has_untracked_volumes=limit_anonymous_volumes(mounts) != mounts,
         )
         for name in spec.launch.named_volumes:
             self.named_volumes.setdefault(name, EngineVolume(name, name not in spec.launch.volume_options, 0))
@@ -532,7 +531,10 @@ class MemoryEngine:
         if held.mounts and held.seen.status != "created":
             written = {path: name for path, name in held.mounts.items() if self.volumes[name]}
             seen = msgspec.structs.replace(
-                held.seen, anonymous_volumes=written, has_unwritten_volumes=written != held.mounts
+                held.seen,
+                anonymous_volumes=written,
+                has_unwritten_volumes=written != held.mounts,
+                has_untracked_volumes=limit_anonymous_volumes(dict(held.mounts)) != held.mounts,
             )
             held = replace(held, seen=seen)
         self._held[external_id] = held
