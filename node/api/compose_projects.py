@@ -15,11 +15,11 @@ import trio
 
 from node import commands as c
 from node.api.calls.call import Call
+from node.api.data_rules import runs_older_release
 from node.api.existing_volumes import awaited_hosts, check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import Host, LaunchConfig, PullTask, ServiceConfig
-from node.plan.leader.features import supported_level
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import (
@@ -35,7 +35,6 @@ from node.state.rules.databases import database_kind
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
-from protocol.messages import SINCE, Kind
 
 IGNORE_COMPOSE = "ignoreCompose"
 """The query parameter that exempts all containers that were found, with the value `true`, but no silent host."""
@@ -73,7 +72,7 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     """
     if isinstance(command, c.Batch) or (new := _creation_in(call, command)) is None:
         return
-    if supported_level(call.state, call.members) < SINCE[Kind.COMPOSE_CONTAINERS]:
+    if any(runs_older_release(call, host) for host in call.state.hosts.values()):
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)

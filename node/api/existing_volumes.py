@@ -4,8 +4,7 @@ The API does this before it submits any command with a launch config. Otherwise 
 where Docker would create an empty volume or folder of the same name. Only data without a home gets one, so a stale copy
 never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
 
-Below feature level 5 the state must behave as Corral 0.4 does: it records no homes, and lacks the newer rules for data.
-The API then refuses what level 5 would refuse, and wants a pin where level 5 would record a home.
+Below feature level 5 the state records no homes, so a unit must be confined to the hosts with its data instead.
 """
 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
@@ -15,8 +14,8 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.api.calls.call import Call
+from node.api.data_rules import DATA_RULES_LEVEL, FINISH, check_data_rules, runs_older_release, with_data_rules
 from node.api.derived.index import Index
-from node.api.dry_run import dry_run
 from node.http.server.errors import ApiError
 from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
 from node.model.hosts import DATA_SEARCH_LABEL
@@ -41,6 +40,7 @@ from node.state.resources.volumes import (
     is_folder,
     is_within,
     local_data,
+    may_lose_data,
     parent_folders,
     shared_folders,
     writable_sources,
@@ -59,12 +59,6 @@ MAX_NAMED_HOSTS = 5
 """Most hosts that an error names."""
 MAX_LABEL_REMOVALS = 8
 """Most services with data that one command takes `corral.move=always` from: the state scans all volumes for each."""
-DATA_RULES_LEVEL = c.RecordVolumeHomes.SINCE
-"""The feature level from which the state records the homes of existing data, and allows only one writer."""
-_DATA_COMMANDS = (
-    *(c.CreateStack, c.UpgradeStack, c.CreateService, c.UpdateService, c.UpgradeService, c.UpgradeToService),
-    *(c.CreateVolumeTask, c.MoveVolume),
-)
 _PIN = "choose one host, as with `node compose up --on HOST` or `node run --host HOST`"
 
 
@@ -131,7 +125,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
     await _check_upgrades(call, command)
     if is_older := call.state.feature_level < DATA_RULES_LEVEL:
-        await _check_newer_rules(call, command)
+        await check_data_rules(call, command)
     shared = shared_folders(call.state.settings)
     wanted: dict[int, _Wanted] = {}
     highest: dict[tuple[int, str], tuple[bool, ...]] = {}
@@ -139,7 +133,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
-        names = without_data_of(unit.previous, names) if is_older else names  # `_check_upgrades` has judged that data.
+        names = await _check_older_unit(call, unit, names) if is_older else names
         units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
@@ -148,28 +142,40 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
                 units[name], highest[unit.environment_id, name] = unit, priority
     for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
         for name, found in (await _find_homes(call, environment_id, data, is_privileged=is_privileged)).items():
-            await _record_homes(call, name, data.units[name], tuple(sorted(found)))
+            if is_older:
+                await _check_is_confined(call, name, data.units[name], found)
+                continue
+            host_ids, for_global = tuple(sorted(found)), data.units[name].is_global
+            await call.node.replica.submit(
+                c.RecordVolumeHomes(name=name, host_ids=host_ids, for_global_service=for_global)
+            )
 
 
-async def _record_homes(call: Call, name: str, unit: _Unit, host_ids: tuple[int, ...]) -> None:
-    """Record the hosts of the data `name`. If the state cannot do that yet, raise ApiError unless a pin serves too."""
-    if call.state.feature_level >= DATA_RULES_LEVEL:
-        command = c.RecordVolumeHomes(name=name, host_ids=host_ids, for_global_service=unit.is_global)
-        await call.node.replica.submit(command)
-    elif unit.follows_data and not names_host(unit.launches):
-        where = _names([call.state.hosts[each] for each in host_ids])
-        why = "which the scheduler cannot know until the cluster's upgrade is finished"
-        raise ApiError("Conflict", f"{_title(name)} exists on {where}, {why}: {_PIN}")
+async def _check_older_unit(call: Call, unit: _Unit, names: list[str]) -> list[str]:
+    """Return those of a unit's data `names` that `_check_upgrades` has not judged, at feature level 4.
+
+    Raises ApiError if the unit begins to request a host for data that another has: the state would forget that copy.
+    """
+    if host_id := requested_host(unit.launches):
+        known = await _known_copies(call, unit.environment_id)
+        previous = unit.previous if requested_host(unit.previous) == host_id else ()
+        for name in sorted(set(names).difference(*map(local_data, previous))):
+            if others := [call.state.hosts[each] for each in known.get(name, ()) if each != host_id]:
+                what = f"requesting a host would make the cluster forget {_title(name)} on {_names(others)}"
+                raise ApiError("Conflict", f"{what}: use another name, or `node compose up --on HOST`, or {FINISH}")
+    judged = unit.previous if untracked_in(unit.previous) else list(filter(may_lose_data, unit.previous))
+    return without_data_of(judged, names)
 
 
-async def _check_newer_rules(call: Call, command: c.AnyCommand) -> None:
-    """Raise the RefusedError that a command about services or their data would get at DATA_RULES_LEVEL."""
-    if any(isinstance(each, _DATA_COMMANDS) for each in _commands_in(command)):
-        await dry_run(_with_data_rules(call.state), command, call.now)
-
-
-def _with_data_rules(state: State) -> State:
-    return replace(state, feature_level=max(state.feature_level, DATA_RULES_LEVEL))
+async def _check_is_confined(call: Call, name: str, unit: _Unit, found: Set[int]) -> None:
+    """Raise ApiError if a unit that follows its data could start on a host whose id is not in `found`."""
+    hosts = [host for host in call.index.owned("hosts", unit.environment_id) if host.removed is None]
+    known = await _known_copies(call, unit.environment_id)
+    homes = {each: known[each].keys() for each in writable_sources(unit.previous) if each in known}
+    if unit.follows_data and any(host.id not in found for host in _allowed(unit, hosts, homes)):
+        what = f"{_title(name)} exists on {_names([host for host in hosts if host.id in found])}"
+        advice = "exclude the other hosts with a host rule" if len(found) > 1 else _PIN
+        raise ApiError("Conflict", f"{what}, which the cluster cannot record yet: {advice}, or {FINISH}")
 
 
 def _fixed_data(unit: _Unit, names: Sequence[str]) -> Set[str]:
@@ -187,7 +193,7 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
     At feature level 4 the state can neither record where that data is nor refuse, so each one needs a confirmation.
     So do `untracked_losses`. A confirmation covers all losses of the command, so the error names the others too.
     """
-    count, losses, newer, records = 0, list[str](), _with_data_rules(call.state), RecordIndex()
+    count, losses, newer, records = 0, list[str](), with_data_rules(call.state), RecordIndex()
     async for upgrade in with_checkpoints(_commands_in(command)):
         if isinstance(upgrade, c.UpgradeService) and (service := call.state.services.get(upgrade.id)):
             rows = call.index.containers_of_service.get(service.id, ())
@@ -197,8 +203,7 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
             if is_older and not upgrade.abandon_data:
                 losses += unmounted_data(newer, service, rows, upgrade.launch, upgrade.sidekicks)
                 losses += mode_change_losses(newer, records, service, _upgraded(service, upgrade), rows)
-                advice = "upgrade all hosts and run `node upgrade --finish` first, or confirm this"
-                losses += [f"{service.name} {data.warning}: {advice}"] if data.warning else []
+                losses += [f"{service.name} {data.warning}: {FINISH}, or confirm this"] if data.warning else []
                 untracked = untracked_losses(call.state, service, rows, next(_units_in(call.state, upgrade)).launches)
                 losses += [each async for each in with_checkpoints(untracked) if each]
     if losses:
@@ -307,17 +312,13 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     units, fixed = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
+    if call.state.feature_level < DATA_RULES_LEVEL:
+        confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()
     unconfirmed = {name for name in units.keys() - names - confirmed if units[name].follows_data}
     if not (asked := names | unconfirmed | (fixed.keys() - confirmed)):
         return {}
-    replies = await call.node.volumes.find([host for host in hosts if host.up], asked)
-    silent = silent_hosts(hosts, replies.keys())
-    copies: dict[str, list[_Copy]] = {}
-    async for host in with_checkpoints(hosts):
-        for name, volume in replies.get(host.id, {}).items():
-            if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
-                copies.setdefault(name, []).append(_Copy(host, volume))
+    copies, silent = await _search(call, hosts, asked)
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
     async for name in with_checkpoints(sorted(asked & fixed.keys())):
         await _check_runs_where_found(call, name, fixed[name], copies.get(name, ()), silent)
@@ -334,6 +335,19 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     found = (name for name in names & copies.keys() if units[name].is_global)
     homes |= {name: {each.host.id for each in copies[name]} for name in found}
     return {name: homes[name] for name in ordered if name in homes}
+
+
+async def _search(call: Call, hosts: Sequence[Host], names: Set[str]) -> tuple[dict[str, list[_Copy]], list[Host]]:
+    """Ask `hosts` for the volumes and folders `names`. Return the usable copies by name, and the `silent_hosts`."""
+    has_folders = any(map(is_folder, names))  # Corral 0.4 answers with its volumes only.
+    able = [host for host in hosts if host.up and not (has_folders and runs_older_release(call, host))]
+    replies = await call.node.volumes.find(able, names)
+    copies: dict[str, list[_Copy]] = {}
+    async for host in with_checkpoints(hosts):
+        for name, volume in replies.get(host.id, {}).items():
+            if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
+                copies.setdefault(name, []).append(_Copy(host, volume))
+    return copies, silent_hosts(hosts, replies.keys())
 
 
 async def _check_runs_where_found(
@@ -385,8 +399,8 @@ def check_none_silent(silent: Sequence[Host], data: str, remedy: str = _PIN) -> 
     if silent:
         raise ApiError(
             "Conflict",
-            f"no answer from {_names(silent)}, which may have {data}: try again when it is back; to start without any"
-            f" data that is there, {remedy}, or have an owner run"
+            f"no answer from {_names(silent)}, which may have {data}: try again when it is up and runs this"
+            f" release; to start without any data that is there, {remedy}, or have an owner run"
             f" `node host label {silent[0].name} {DATA_SEARCH_LABEL}=optional`, and remove that label later",
         )
 

@@ -379,7 +379,7 @@ def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, 
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
         lab.exec("h2", ["docker", "exec", "theirs-db-1", "psql", "-c", "CREATE TABLE rows AS SELECT 7 AS n"])
 
-        assert "/var/lib/pg" in lab.exec("h1", [CORRAL, "host", "rm", home, "--yes"], check=False).stderr
+        assert "/var/lib/pg" in lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False).stderr
         assert "--adopt" in database.compose("up -d", db=SERVER).stderr
         lab.exec("h2", [*theirs, "down"])
         assert "theirs_data exists on h2" in database.compose("up -d", db=SERVER).stderr

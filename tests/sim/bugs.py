@@ -1101,8 +1101,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "feature level raised with the first host",
         "node.plan.leader.features",
-        "common = min(",
-        "common = max(",
+        "min(levels, default=0)",
+        "max(levels, default=0)",
         RELEASES,
     ),
     Bug(

@@ -297,32 +297,6 @@ async def test_other_spelling_that_the_cluster_owns_or_uses_is_not_left_behind(i
     assert (await site.create(dataVolumes=["db:/data", *mounts])).status == 201
 
 
-async def test_existing_data_needs_a_pin_until_the_state_can_record_its_home() -> None:
-    older = with_stack(grown(3, feature_level=4))
-    assert (await Site(state=older).create()).status == 201
-    site = Site(3, state=older)
-    assert [(await site.create(labels=each)).status for each in ({}, pinned_to("h1", {}))] == [409, 409]
-    await site.create(labels=pinned_to("h3", {}))
-    assert site.placed_on() == [3]
-
-
-@pytest.mark.parametrize("level", [4, 5])
-async def test_rules_for_data_hold_at_any_feature_level(level: int) -> None:
-    def client_with(**fields: Any) -> Client:
-        state = with_service(with_stack(grown(3, feature_level=level)), scale=1, launch=having("db", **fields))
-        return Site(state=after(state)).client
-
-    async def upgrade(client: Client, is_confirmed: bool, **fields: Any) -> int:
-        config = {"imageUuid": "docker:app", "dataVolumes": having("db").data_volumes, **fields}
-        body = {"inServiceStrategy": {"launchConfig": config, "abandonData": is_confirmed}}
-        return (await client.post(f"{PROJECT}/services/1s1?action=upgrade", body)).status
-
-    assert (await client_with().put(f"{PROJECT}/services/1s1", {"scale": 2})).status == 422
-    assert await upgrade(client_with(), False) == 202
-    assert [await upgrade(client_with(labels=GLOBAL), each) for each in (False, True)] == [422, 202]
-    assert await upgrade(client_with(requested_host_id=1), True, requestedHostId="1h2") == 422
-
-
 @pytest.mark.parametrize(
     ("launch", "refused_folder"),
     [

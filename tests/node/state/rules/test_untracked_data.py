@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import LaunchConfig, Sidekick, State
-from node.plan.host.agent import Attempt, observe
+from node.plan.host.agent import observe
+from node.plan.host.agent_steps import Attempt
 from node.ports import EngineContainer
 from node.state.host_removal import summarize_given_up
 from node.state.recovery import recovered_state
