@@ -167,8 +167,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a rescue removes a host that was back in the meantime",
         "node.state.tables.volume_backups",
-        "(host.since or 0) <= since",
-        "True",
+        "(dead.since or 0) > task.created",
+        "False",
         ("claims",),
     ),
     Bug(

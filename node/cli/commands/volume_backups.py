@@ -17,7 +17,7 @@ from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, age_column, clean, message_of, render_moment
-from node.cli.session import ApiSession, pass_session
+from node.cli.session import CLUSTER, ApiSession, pass_session
 from node.cli.waiting import wait_for_services
 from node.model.volume_backups import LIVE_WARNING
 
@@ -358,7 +358,10 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += [f"Also given up if it is there: {each['what']}" for each in _untracked_data(session)]
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
-    lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]
+    fate = f"are pinned to {target.names[0]} instead"
+    if session.client.get(CLUSTER)["featureLevel"] < 5:
+        fate = f"stay down until you deploy them with `--on {target.names[0]}`, as the cluster's upgrade is unfinished"
+    lines += [f"Services that are pinned to {dead.names[0]} {fate}"]
     lines += [
         f"If {dead.names[0]} may only be cut off, turn it off first: until it reaches the cluster again, it serves "
         "its old data to clients that still reach it"

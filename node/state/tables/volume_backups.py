@@ -221,9 +221,8 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     dead = txn.table(Host).get(row.dead_host_id)
     if state == "running" and row.is_replacing:
         message = row.message  # An earlier report has come late.
-    if state == "done" and row.dead_host_id and not _has_stayed_down(txn, dead, row.created):
-        state = "failed"
-        message = f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
+    if state == "done" and (why := why_rescue_fails(row, host, dead, txn.feature_level)):
+        state, message = "failed", why
     elif state == "done" and row.operation == "restore":
         outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
         txn.put(replace(_with_volumes(txn, host, row.volumes), outdated_volumes=outdated))
@@ -242,11 +241,16 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     return Done("volumeTask", row.id)
 
 
-def _has_stayed_down(txn: Txn, host: Host | None, since: int) -> bool:
-    """A host that was back for a while may have newer data, or have moved its volumes to a third host."""
-    if host is None or host.up or host.removed is not None:
-        return False
-    return txn.feature_level < 5 or (host.since or 0) <= since
+def why_rescue_fails(task: VolumeTask, host: Host, dead: Host | None, feature_level: int = 5) -> str | None:
+    """Return an error message if `task` is a rescue to `host`, and the `dead` host has not stayed down meanwhile.
+
+    A host that was back for a while may have newer data, or have moved its volumes to a third host.
+    """
+    is_down = dead is not None and not dead.up and dead.removed is None
+    was_back = dead is not None and feature_level >= 5 and (dead.since or 0) > task.created
+    if not task.dead_host_id or (is_down and not was_back):
+        return None
+    return f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
 
 
 def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:

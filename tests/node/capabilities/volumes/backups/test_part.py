@@ -28,7 +28,7 @@ from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
 from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic, ResticError, open_repository
 from node.capabilities.volumes.backups.swapping import make_staging, swap_all
-from node.commands import Batch, Observation, RemoveHost, ReportContainers
+from node.commands import Batch, MarkHostDown, MarkHostUp, Observation, RemoveHost, ReportContainers
 from node.config import Folders
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
@@ -558,3 +558,20 @@ async def test_live_backup_does_not_count_if_a_writer_arrives_after_the_request(
         deploy_if("during the copy")
         ended = await site.ends(task_id)
     assert ("needs the mode paused" in ended.message, bool(await whole_snapshots(site))) == (not is_good, is_good)
+
+
+@pytest.mark.parametrize("was_back", [False, True])
+async def test_rescue_fails_at_level_4_too_if_the_host_was_back(site: Site, was_back: bool) -> None:
+    replica, down = site.replica, MarkHostDown(id=2, why="")
+    replica.restore(replace(replica.state, feature_level=4))
+    site.rows(more=1)
+    async with site.daemon():
+        await site.does()
+        (snapshot,) = await list_snapshots(site.restic, "db", trio.to_thread.run_sync)
+        replica.apply(down)
+        lost = replace(DB, title="lost", name="lost", snapshot=snapshot.id)
+        rescue = replica.apply(task(operation="restore", volumes=(lost,), dead_host_id=2))
+        replica.now += 1
+        for command in (MarkHostUp(id=2, why=""), down) if was_back else ():
+            replica.apply(command)
+        assert (await site.ends(rescue.id)).has_failed == (replica.state.hosts[2].removed is None) == was_back
