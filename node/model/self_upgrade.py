@@ -83,6 +83,11 @@ class ClusterUpgrade(
         """
         return self.state not in ("finished", "rolled-back")
 
+    @property
+    def adds_features(self) -> bool:
+        """Whether the new release has a higher feature level, whose features are off until the upgrade is finished."""
+        return self.wheel.feature_level > self.from_level
+
     def may_roll_back(self, feature_level: int) -> bool:
         """Whether the upgrade is not `finished`, and the previous releases can still run at `feature_level`."""
         return self.state != "finished" and feature_level <= self.from_level
