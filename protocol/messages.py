@@ -127,7 +127,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.COMPOSE_CONTAINERS: 5,
     Kind.IMAGE_VOLUMES: 5,
 }
-"""Kind → lowest feature level (the version that all hosts of a cluster support) at which it may be sent.
+"""Kind → the feature level (protocol version) that a host must support to be sent that kind.
 
 Kinds that are not listed are understood by all hosts.
 """

@@ -3,7 +3,7 @@
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
 project over safely. A host that does not answer may have such a project, so it refuses every service that would get an
-anonymous volume, from its own configuration or from its image.
+anonymous volume, from its own configuration or from its image. A host of Corral 0.4 cannot answer.
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
@@ -15,7 +15,6 @@ import trio
 
 from node import commands as c
 from node.api.calls.call import Call
-from node.api.data_rules import runs_older_release
 from node.api.existing_volumes import awaited_hosts, check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
@@ -71,8 +70,6 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     Only a caller who `is_privileged` is told the containers' hosts and data.
     """
     if isinstance(command, c.Batch) or (new := _creation_in(call, command)) is None:
-        return
-    if any(runs_older_release(call, host) for host in call.state.hosts.values()):
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)

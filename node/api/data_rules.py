@@ -26,9 +26,9 @@ def with_data_rules(state: State) -> State:
 
 
 def runs_older_release(call: Call, host: Host) -> bool:
-    """Whether a host is known to run a release that cannot search for folders or Docker Compose projects."""
+    """Whether a host is known to run a release that cannot search for folders."""
     member = call.members.get(host.node) if call.state.feature_level < DATA_RULES_LEVEL else None
-    return host.removed is None and member is not None and member.feature_level < DATA_RULES_LEVEL
+    return member is not None and member.feature_level < DATA_RULES_LEVEL
 
 
 async def check_data_rules(call: Call, command: c.AnyCommand) -> None:

@@ -106,8 +106,8 @@ class BaseParts:
             handler_of=lambda kind: self.later.parts().handlers.get(kind),
             streamer=self.later.serve_stream,
             environment_of=lambda node: f"1a{host.environment_id}" if (host := self.host_of(node)) else None,
-            feature_level=lambda: (
-                supported_level(self.consensus.state, self.consensus.members) if self.consensus.has_state else 1
+            feature_level=lambda node: (
+                supported_level(self.consensus.state, self.consensus.members, node) if self.consensus.has_state else 1
             ),
             is_leaving=self.later.is_leaving,
             why_given_up=self._why_given_up,

@@ -1101,8 +1101,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "feature level raised with the first host",
         "node.plan.leader.features",
-        "min(levels, default=0)",
-        "max(levels, default=0)",
+        "common = min(",
+        "common = max(",
         RELEASES,
     ),
     Bug(
@@ -1162,9 +1162,9 @@ BUGS: tuple[Bug, ...] = (
         RELEASES,
     ),
     Bug(
-        "new frame sent before every host knows it",
+        "new frame sent to a host that does not know it",
         "node.peers.link",
-        "if kind in SINCE and (level := SINCE[kind]) > self._hooks.feature_level():",
+        "if kind in SINCE and (level := SINCE[kind]) > self._hooks.feature_level(node):",
         "if kind in SINCE and (level := SINCE[kind]) > 99:",
         RELEASES,
     ),

@@ -218,10 +218,10 @@ class ReleasesStory:
             run.babble(self._other(host).seat.node, self.rng.choice(NEW_KINDS), self.rng.choice([0, 1_000_000]))
 
     async def _greet_too_early(self) -> None:
-        """A frame of a new kind leaves no host before all others know it."""
+        """A frame of a new kind is sent to no host of the earlier release."""
         for host, run in self._running():
-            if host.release == "later":
-                answer = await run.greet(self._other(host).seat.node)
+            for other in (each for each in self._hosts if host.release == "later" and self._is_old(each, HEARD)):
+                answer = await run.greet(other.seat.node)
                 self._require(answer[0] == "refused" and "feature level" in answer[1], f"{host} greets: {answer}")
 
     def _other(self, host: Host) -> Host:

@@ -15,13 +15,12 @@ from node.steps import Steps
 from protocol.ids import NodeId
 
 
-def supported_level(state: State, members: Mapping[NodeId, MemberView]) -> int:
-    """Return the highest feature level that all hosts support now, which may exceed the cluster's.
+def supported_level(state: State, members: Mapping[NodeId, MemberView], node: NodeId) -> int:
+    """Return the highest feature level that a node is known to support, which may exceed the cluster's.
 
-    Requests between hosts may use it at once, since they leave nothing behind that a rollback could not read.
+    Requests to that node may use it at once, since they leave nothing behind that a rollback could not read.
     """
-    levels = (_level_of(host, members) for host in state.hosts.values() if host.removed is None)
-    return max(state.feature_level, min(levels, default=0))
+    return max(state.feature_level, members[node].feature_level if node in members else 0)
 
 
 def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> Steps[tuple[RaiseFeatureLevel, ...]]:
@@ -31,7 +30,7 @@ def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> St
     stays while it is held so that an upgrade can be rolled back, and while a service is not ready for it.
     """
     hosts = [host for host in state.hosts.values() if host.removed is None]
-    common = supported_level(state, members)
+    common = min((_level_of(host, members) for host in hosts), default=0)
     if common <= state.feature_level or state.cluster.is_level_held:
         return ()
     if (yield from why_data_holds_level(state)):

@@ -14,7 +14,6 @@ from node.engine.memory import MemoryEngine
 from node.ports import ComposeContainer
 from tests.fakes.states import done, grown, node_id, with_stack
 from tests.node.api.test_existing_volumes import PROJECT, Site
-from tests.node.plan.leader.test_features import heard
 
 ANONYMOUS = ComposeContainer(
     name="my_shop-my_db-1", project="my_shop", service="my_db", is_running=False, data={"a" * 64: "/var/lib/db"}
@@ -195,8 +194,7 @@ async def test_silent_host_refuses_a_database_whose_image_declares_no_volume() -
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == 409
 
 
-async def test_project_is_found_once_all_hosts_are_upgraded_although_the_level_is_held() -> None:
+async def test_project_is_found_before_the_feature_level_has_risen() -> None:
     site = site_with(ANONYMOUS)
     site.replica.restore(replace(site.replica.state, feature_level=4))
-    site.replica.known = heard(5, 5, 5)
     assert (await site.client.post(f"{PROJECT}/environments", STACK)).status == 409

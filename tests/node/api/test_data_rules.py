@@ -79,7 +79,8 @@ async def test_label_of_a_sidekick_lets_no_two_writers_overlap() -> None:
 async def test_older_host_cannot_say_that_it_lacks_a_folder(level: int, status: int) -> None:
     site = Site(state=OLDER)
     site.replica.known = heard(5, 5, level)
-    assert (supported_level(OLDER, site.replica.known), (await site.create(**IN_FOLDER)).status) == (level, status)
+    assert [supported_level(OLDER, site.replica.known, node_id(each)) for each in (1, 3, 9)] == [5, level, 4]
+    assert (await site.create(**IN_FOLDER)).status == status
 
 
 async def test_backup_does_not_join_one_that_has_begun() -> None:
