@@ -60,6 +60,7 @@ MAX_NAMED_HOSTS = 5
 MAX_LABEL_REMOVALS = 8
 """Most services with data that one command takes `corral.move=always` from: the state scans all volumes for each."""
 _PIN = "choose one host, as with `node compose up --on HOST` or `node run --host HOST`"
+_PIN_ELSEWHERE = _PIN.replace("one host", "another host")
 
 
 class _Unit(NamedTuple):
@@ -71,6 +72,7 @@ class _Unit(NamedTuple):
     launches: Sequence[LaunchConfig]
     previous: Sequence[LaunchConfig] = ()
     """The configs that an upgrade replaces."""
+    has_had_containers: bool = False
 
     @property
     def is_service(self) -> bool:
@@ -141,7 +143,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
             if priority > highest.get((unit.environment_id, name), ()):
                 units[name], highest[unit.environment_id, name] = unit, priority
     for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
-        for name, found in (await _find_homes(call, environment_id, data, is_privileged=is_privileged)).items():
+        homes = await _find_homes(call, environment_id, data, is_privileged=is_privileged)
+        async for name, found in with_checkpoints(homes.items()):
             if is_older:
                 await _check_is_confined(call, name, data.units[name], found)
                 continue
@@ -156,23 +159,26 @@ async def _check_older_unit(call: Call, unit: _Unit, names: list[str]) -> list[s
 
     Raises ApiError if the unit begins to request a host for data that another has: the state would forget that copy.
     """
+    judged = unit.previous if untracked_in(unit.previous) else list(filter(may_lose_data, unit.previous))
+    names = without_data_of(judged, names) if unit.has_had_containers else names
     if host_id := requested_host(unit.launches):
         known = await _known_copies(call, unit.environment_id)
         previous = unit.previous if requested_host(unit.previous) == host_id else ()
         for name in sorted(set(names).difference(*map(local_data, previous))):
             if others := [call.state.hosts[each] for each in known.get(name, ()) if each != host_id]:
                 what = f"requesting a host would make the cluster forget {_title(name)} on {_names(others)}"
-                raise ApiError("Conflict", f"{what}: use another name, or `node compose up --on HOST`, or {FINISH}")
-    judged = unit.previous if untracked_in(unit.previous) else list(filter(may_lose_data, unit.previous))
-    return without_data_of(judged, names)
+                raise ApiError("Conflict", f"{what}: use a host rule instead, or {FINISH}")
+    return names
 
 
 async def _check_is_confined(call: Call, name: str, unit: _Unit, found: Set[int]) -> None:
     """Raise ApiError if a unit that follows its data could start on a host whose id is not in `found`."""
     hosts = [host for host in call.index.owned("hosts", unit.environment_id) if host.removed is None]
     known = await _known_copies(call, unit.environment_id)
-    homes = {each: known[each].keys() for each in writable_sources(unit.previous) if each in known}
-    if unit.follows_data and any(host.id not in found for host in _allowed(unit, hosts, homes)):
+    kept = writable_sources(unit.previous) & writable_sources(unit.launches)
+    homes = {each: known[each].keys() for each in kept if each in known}
+    is_lasting = homes or names_host(unit.launches) or len(found) > 1  # Otherwise a host that joins would do as well.
+    if unit.follows_data and not (is_lasting and all(host.id in found for host in _allowed(unit, hosts, homes))):
         what = f"{_title(name)} exists on {_names([host for host in hosts if host.id in found])}"
         advice = "exclude the other hosts with a host rule" if len(found) > 1 else _PIN
         raise ApiError("Conflict", f"{what}, which the cluster cannot record yet: {advice}, or {FINISH}")
@@ -300,7 +306,8 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
             unit = _unit_of(state.stacks[service.stack_id], service.name, _upgraded(service, command))
-            yield unit._replace(previous=effective_launches(service.launch, service.sidekicks))
+            previous = effective_launches(service.launch, service.sidekicks)
+            yield unit._replace(previous=previous, has_had_containers=service.create_index > 0)
         case c.CreateStack():
             yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):
@@ -339,15 +346,14 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
 
 async def _search(call: Call, hosts: Sequence[Host], names: Set[str]) -> tuple[dict[str, list[_Copy]], list[Host]]:
     """Ask `hosts` for the volumes and folders `names`. Return the usable copies by name, and the `silent_hosts`."""
-    has_folders = any(map(is_folder, names))  # Corral 0.4 answers with its volumes only.
-    able = [host for host in hosts if host.up and not (has_folders and runs_older_release(call, host))]
-    replies = await call.node.volumes.find(able, names)
+    replies = await call.node.volumes.find([host for host in hosts if host.up], names)
     copies: dict[str, list[_Copy]] = {}
     async for host in with_checkpoints(hosts):
         for name, volume in replies.get(host.id, {}).items():
             if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
-    return copies, silent_hosts(hosts, replies.keys())
+    unable = {host.id for host in hosts if runs_older_release(call, host)} if any(map(is_folder, names)) else set()
+    return copies, silent_hosts(hosts, replies.keys() - unable)
 
 
 async def _check_runs_where_found(
@@ -381,17 +387,16 @@ def silent_hosts(hosts: Sequence[Host], answered: Set[int]) -> list[Host]:
 
 
 def awaited_hosts(launches: Sequence[LaunchConfig], silent: Sequence[Host]) -> list[Host]:
-    """Return the `silent` hosts whose answers a unit needs: all, unless it is pinned to a host or requests one.
+    """Return the `silent` hosts whose answers a unit needs: all, or those that its rules allow if it `names_host`.
 
-    Host rules excuse no host, since data that exists only where they forbid the unit to run would refuse it.
+    Host rules alone excuse no host, since data that exists only where they forbid the unit to run would refuse it.
     """
     if not names_host(launches):
         return list(silent)
-    allowed = (host for host in silent if all(allows_host(each.labels, host.rule_labels) for each in launches))
-    return [host for host in allowed if requested_host(launches) in (None, host.id)]
+    return [host for host in silent if all(allows_host(each.labels, host.rule_labels) for each in launches)]
 
 
-def check_none_silent(silent: Sequence[Host], data: str, remedy: str = _PIN) -> None:
+def check_none_silent(silent: Sequence[Host], data: str, remedy: str = _PIN_ELSEWHERE) -> None:
     """Raise ApiError if there are any `silent` hosts: ones that have not said whether they have the described data.
 
     `remedy` tells the user how to start without that data.

@@ -43,6 +43,7 @@ async def test_refusals_are_the_same_at_both_levels(level: int) -> None:
 
 async def test_service_must_be_confined_to_the_hosts_of_existing_data() -> None:
     assert (await Site(state=OLDER).create()).status == 201
+    assert (await Site(1, state=with_stack(grown(1, feature_level=4))).create(0)).status == 409
     site = Site(3, state=OLDER)
     assert [(await site.create(labels=each)).status for each in ({}, pinned_to("h1", {}))] == [409, 409]
     await site.create(labels=pinned_to("h3", {}))
@@ -90,3 +91,22 @@ async def test_backup_does_not_join_one_that_has_begun() -> None:
     for status, outcome in ((201, "running"), (409, "done"), (201, "done")):
         assert (await client.post(f"{PROJECT}/volumetasks", body)).status == status
         report(replica, outcome)
+
+
+async def test_volumes_of_an_older_host_count_beside_folders() -> None:
+    site = Site(3, state=OLDER)
+    site.replica.known = heard(5, 5, 4)
+    assert (await site.create(requestedHostId="1h1", dataVolumes=["db:/data", "/srv/x:/x"])).status == 409
+
+
+async def test_service_that_never_ran_is_searched_for_when_its_data_stops_being_disposable() -> None:
+    config = launch(data_volumes=("db:/data",), labels={"corral.move": "always"})
+    assert await upgrade(Site(3, state=after(with_service(OLDER, scale=0, launch=config))), {}) == 409
+
+
+async def test_untracked_data_can_be_mended_on_each_requested_host() -> None:
+    state = running("/var/lib:/var/lib", image_uuid="docker:mysql", requested_host_id=1)
+    own = ("/var/lib/mysql:/var/lib/mysql",)
+    state = after(with_service(state, "other", scale=1, launch=launch(data_volumes=own, requested_host_id=2)))
+    mended = {"imageUuid": "docker:mysql", "dataVolumes": own, "requestedHostId": "1h1"}
+    assert await upgrade(Site(state=state), mended) == 202
