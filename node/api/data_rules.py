@@ -10,7 +10,7 @@ from node.api.calls.call import Call
 from node.api.dry_run import dry_run
 from node.http.server.errors import ApiError
 from node.model import Host, State
-from node.state.resources.volumes import START_FIRST_LABEL, allows_overlap
+from node.state.resources.volumes import START_FIRST_LABEL, partly_allows_overlap
 from node.state.tables.volume_backups import backup_key
 from node.state.units import launches_of
 
@@ -53,7 +53,7 @@ def _concerns_data(command: c.AnyCommand) -> bool:
 def _check_no_overlap(after: State, service_id: int) -> None:
     """Refuse an upgrade that stops first in the state `after`, but that one label lets start first at level 4."""
     row = after.services[service_id]
-    if row.upgrade and not row.upgrade.start_first and allows_overlap(launches_of(row.launch, row.sidekicks), 4):
+    if row.upgrade and not row.upgrade.start_first and partly_allows_overlap(launches_of(row.launch, row.sidekicks)):
         advice = f"give the label {START_FIRST_LABEL}=always to all its containers or to none, or {FINISH}"
         raise ApiError("Conflict", f"two versions of {row.name} would write to its data at once: {advice}")
 
