@@ -49,6 +49,7 @@ from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from node.runtime.supervisor import Supervisor
 from node.state import encode_state
+from node.state.rules.unfinished_upgrade import with_safeguards
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
@@ -471,8 +472,10 @@ class Consensus(LocalReplica):
         not confirmed within `timeout` seconds; it may then still take effect.
 
         A host's report loses the fields that are above the cluster's feature level. After a RemoveHost, this also waits
-        briefly for that host to lose its vote.
+        briefly for that host to lose its vote. Below feature level 5 the command is proposed `with_safeguards`.
         """
+        if self._machine.state is not None:
+            command = with_safeguards(self._machine.state, command)
         if (
             isinstance(command, Command)
             and command.SUBMITTED_BY == "host"

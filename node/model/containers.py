@@ -38,6 +38,12 @@ ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "err
 - `gone`: the container was to be removed, and the host has removed it, or has stopped it and failed to remove it.
 """
 
+UNWRITTEN_VOLUME_MARK = "/"
+"""The `host_volume` that stands for `has_unwritten_volumes` below feature level 5, which lacks that field.
+
+No volume has this name, so Corral 0.4 stores it without acting on it.
+"""
+
 
 class ContainerStatus(
     msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
@@ -74,12 +80,17 @@ class ContainerStatus(
     host_volume: str = ""
     """The name of one of the container's volumes that may expose any folder of the host; empty if there is none.
 
-    That applies to a volume with options, or with a driver other than `local`.
+    That applies to a volume with options, or with a driver other than `local`. It may also be UNWRITTEN_VOLUME_MARK.
     """
     quiesced_for: Annotated[QuiesceReason, Since(5)] = ""
     """Set while its host pauses or stops it on purpose, which then counts as no failure."""
     awaits_twin: Annotated[bool, Since(5)] = False
     """Whether the container cannot start because another runs the same program on its data (node.plan.host.twins)."""
+
+    @property
+    def may_write_at_stop(self) -> bool:
+        """Whether the host has reported `has_unwritten_volumes`, at any feature level."""
+        return self.has_unwritten_volumes or self.host_volume == UNWRITTEN_VOLUME_MARK
 
     @property
     def has_only_exited(self) -> bool:

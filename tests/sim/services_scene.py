@@ -35,6 +35,7 @@ from tests.sim.state_secrets import MOUNT, type_value
 ACTS = 3
 PATIENCE = 400
 """Ticks in which anything must come about."""
+PER_HOST = {"corral.volumes": "per-host"}
 RENAMED_DATA = ("rows:/rows",)
 """The mounts of a service that a release renames."""
 STORM_MS = 30_000
@@ -135,6 +136,7 @@ class ServicesStory:
         chosen += [self._release_without_host, self._exclude_data] if self.kind == "global" else []
         chosen += [self._inherit_volume, self._remove_move_label] if self.kind in ("plain", "kept apart") else []
         chosen += [self._track_older_database] if self.kind == "plain" else []
+        chosen += [self._write_late_at_level_4, self._keep_records_at_level_4] if self.kind == "with a port" else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -696,6 +698,64 @@ class ServicesStory:
         self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
         self._require("/var/pg" in {each.name for each in data_on_host(world.state, home)}, "its data is not tracked")
         self._ask(c.RemoveService(id=service))
+
+    async def _write_late_at_level_4(self) -> None:
+        """A server that writes its first data when it stops keeps that through a drain or an upgrade at level 4."""
+        world, level = self.world, self.world.state.feature_level
+        self._begin(0, 1000, may_storm=False)
+        self._repair_images()
+        world.state = replace(world.state, feature_level=4)
+        for way in ("drain", "other host", "start first"):
+            service = self._create_other(data_volumes=(WRITTEN_AT_STOP,), health_check=None)
+            await self._disturb_late_writer(service, way)
+            self._ask(c.RemoveService(id=service))
+        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
+
+    async def _disturb_late_writer(self, service: int, way: str) -> None:
+        world = self.world
+        self._ask(c.UpdateService(id=service, scale=1))
+        await self._until(lambda: (service, 1) in self._serving(), "the server does not start")
+        await self._wait(2)
+        (row,) = (row for row in world.rows() if row.service_id == service)
+        home, others = row.host_id or 0, tuple(each for each in world.state.hosts if each != row.host_id)
+        launch = replace(row.launch, valid_host_ids=others if way == "other host" else (home,))
+        upgrade = c.UpgradeService(id=service, launch=launch, start_first=way == "start first")
+        self._ask(c.DrainHost(id=home) if way == "drain" else upgrade)
+        for _ in range(20):
+            await self._wait(1)
+            uuids = {each.uuid for each in world.rows() if each.service_id == service}
+            running = [machine.id for machine, one in world.held() if one.uuid in uuids and one.status == "running"]
+            self._require(running in ([], [home]), "a replacement serves without its predecessor's last write")
+        self._ask(c.SetHostState(id=home, state="active"))
+
+    async def _keep_records_at_level_4(self) -> None:
+        """Neither a container that requests another host nor a full list makes level 4 forget a service's volume."""
+        world, level = self.world, self.world.state.feature_level
+        self._begin(0, 1000, may_storm=False)
+        service = self._create_other(data_volumes=("kept:/kept",), health_check=None)
+        self._ask(c.UpdateService(id=service, scale=1))
+        await self._until(lambda: (service, 1) in self._serving(), "the database does not start")
+        [home] = (row.host_id or 0 for row in world.rows() if row.service_id == service)
+        neighbour = self._create_other(data_volumes=("more:/more",), valid_host_ids=(home,), health_check=None)
+        self._ask(c.UpdateService(id=neighbour, scale=1))
+        self._ask(c.UpdateService(id=service, scale=0))
+        await self._until(lambda: (neighbour, 1) in self._serving(), "its neighbour does not start")
+        await self._wait(10)
+        # The database's record is the oldest of a full list.
+        records = (("kept", service), *((f"old{each}", service) for each in range(MAX_REMEMBERED - 1)))
+        hosts = world.state.hosts | {home: replace(world.state.hosts[home], volumes=records)}
+        world.state = replace(world.state, feature_level=4, hosts=hosts)
+        other = self.rng.choice([each for each in hosts if each != home])
+        visitor = self._create_other(data_volumes=("kept:/k",), requested_host_id=other, labels=PER_HOST)
+        self._ask(c.UpdateService(id=visitor, scale=1))
+        self._ask(c.UpdateService(id=neighbour, scale=0))
+        await self._wait(20)
+        self._require(("kept", service) in world.state.hosts[home].volumes, "the record of a volume is lost")
+        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
+        await self._until(lambda: (visitor, 1) in self._serving(), "the visitor waits for ever")
+        await self._until(lambda: (neighbour, 1) not in self._serving(), "the removal waits for ever")
+        for each in (service, neighbour, visitor):
+            self._ask(c.RemoveService(id=each))
 
     async def _remove_move_label(self) -> None:
         """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy.

@@ -24,13 +24,11 @@ from node.model import (
     UsualPace,
 )
 from node.model.local_images import is_mutable_tag
-from node.state.resources.volumes import partly_allows_overlap
 from node.state.rules.clashes import can_start_first
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.tables.redeploys import next_number
 from node.state.tables.releases import supports_releases
-from node.state.units import launches_of
 
 MIN_GAP_MS = 3000
 """Least time between two redeploys of a stack, so that callers can flood neither the Raft log nor a registry."""
@@ -197,7 +195,7 @@ def _upgrade(row: Service, builds: dict[str, ImageBuild]) -> RedeployMove | None
         builds=builds,
         batch_size=pace.batch_size,
         interval_ms=pace.interval_ms,
-        start_first=pace.start_first and not partly_allows_overlap(launches_of(row.launch, row.sidekicks)),
+        start_first=pace.start_first,
         roll_back_after_ms=pace.roll_back_after_ms or ROLL_BACK_AFTER_MS,
         monitor_ms=pace.monitor_ms or MONITOR_MS,
     )

@@ -4,7 +4,7 @@ While a container has them they are recorded in its row; between two containers,
 """
 
 import posixpath
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 
 from msgspec.structs import replace
@@ -14,11 +14,15 @@ from node.state.resources.volumes import (
     MAX_NAME,
     MAX_REMEMBERED,
     MOVE_LABEL,
+    allows_overlap,
     anonymous_data,
+    anonymous_paths,
     may_lose_data,
     trim_volumes,
+    why_old_stops_first,
 )
 from node.state.rules.affinity import is_global
+from node.state.units import launches_of
 
 MAX_ANONYMOUS = 16
 """Maximum anonymous volumes recorded per container; its image decides how many it has."""
@@ -64,7 +68,17 @@ def may_leave_data(old: Iterable[Container], launch: LaunchConfig, sidekicks: It
     configs = {"": launch} | {each.name: each.launch for each in sidekicks}
     heirs = {name for name, each in configs.items() if not may_lose_data(each)}
     rows = (row for row in old if row.sidekick in heirs and not may_lose_data(row.launch))
-    return any(row.anonymous_volumes or row.seen.has_unwritten_volumes for row in rows)
+    return any(row.anonymous_volumes or row.seen.may_write_at_stop for row in rows)
+
+
+def may_overlap(
+    old: Collection[Container], launch: LaunchConfig, sidekicks: Sequence[Sidekick], feature_level: int
+) -> bool:
+    """Whether an upgrade may run containers with these configs beside a service's `old` ones."""
+    new = launches_of(launch, sidekicks)
+    if feature_level >= 5 and may_leave_data(old, launch, sidekicks):
+        return allows_overlap(new)
+    return why_old_stops_first((row.launch for row in old), new, anonymous_paths(old), feature_level) is None
 
 
 def slot_number(launch: LaunchConfig, number: int | None) -> int:

@@ -49,8 +49,8 @@ from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
-from node.state.resources.slot_volumes import may_leave_data
-from node.state.resources.volumes import allows_overlap, anonymous_paths, shared_folders, why_old_stops_first
+from node.state.resources.slot_volumes import may_overlap
+from node.state.resources.volumes import shared_folders
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
@@ -327,12 +327,7 @@ def _is_between_crashes(txn: Txn, row: Container) -> bool:
 
 
 def _may_overlap(txn: Txn, service: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> bool:
-    """Whether new containers may run beside the old ones."""
-    rows = txn.allocations.by_service.get(service.id, {}).values()
-    old, new = (row.launch for row in rows), launches_of(launch, sidekicks)
-    if txn.feature_level >= 5 and may_leave_data(rows, launch, sidekicks):
-        return allows_overlap(new)
-    return why_old_stops_first(old, new, anonymous_paths(rows), txn.feature_level) is None
+    return may_overlap(txn.allocations.by_service.get(service.id, {}).values(), launch, sidekicks, txn.feature_level)
 
 
 def _abandon_rollback(txn: Txn, service: Service) -> Service:

@@ -23,7 +23,7 @@ from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import follows_data, left_by, names_host
+from node.state.resources.volume_copies import follows_data, left_by, names_host, requested_host
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -39,6 +39,7 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
+from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -127,6 +128,18 @@ class NoOldCopy(Filter):
         return f"left with an outdated copy of {shorten_name(self.name)}" if is_outdated else None
 
 
+@dataclass(frozen=True)
+class KeepsOtherCopy(Filter):
+    """Excludes the host that a unit requests, since feature level 4 would forget the copy of `name` on `host_name`."""
+
+    remedy = f"use a host rule instead of requesting the host, or {FINISH}"
+    name: str
+    host_name: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return f"ruled out so that {shorten_name(self.host_name)}'s copy of {shorten_name(self.name)} is not forgotten"
+
+
 class VolumeHomes:
     """Where the volumes of one environment are, during one plan."""
 
@@ -206,6 +219,18 @@ class VolumeHomes:
         """Return the filters that exclude hosts on which a unit's volumes are being moved, or are outdated."""
         names = [name for each in launches for name in each.named_volumes if name in self._held]
         return (*map(NotMoving, names), *map(NoOldCopy, names))
+
+    def keeping_other_copies(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
+        """Return the filter that holds a unit back if its start on a requested host would erase another copy's record.
+
+        The upgrade that mends untracked data is exempt, since the feature level cannot rise before that.
+        """
+        if (host_id := requested_host(launches)) is None:
+            return ()
+        names = (name for each in launches if each.requested_host_id for name in local_data(each))
+        new = set(without_mended_data(self._state.services.get(service_id or 0), names))
+        found = find_endangered_copy(self._state, self._allocations, self._environment_id, host_id, new)
+        return () if found is None else (KeepsOtherCopy(*found),)
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.

@@ -17,6 +17,7 @@ from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_p
 from node.state.jobs import has_ended
 from node.state.resources.slot_volumes import may_leave_data
 from node.state.resources.volumes import anonymous_data
+from node.state.rules.unfinished_upgrade import why_stop_pins
 from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
 from node.steps import Steps
@@ -69,7 +70,7 @@ def _move_limit(plan: PlanBuilder, service: Service, waiting: list[Container], r
 
 def _advance_move(plan: PlanBuilder, service: Service, old: Container, new: Container) -> Container:
     """Plan the next step of the move from `old` to `new`, and return the container that does not count for now."""
-    extra, is_steady = _pick_redundant(plan, old, new), service.state in STEADY_STATES
+    extra, is_steady = _pick_redundant(plan, service, old, new), service.state in STEADY_STATES
     if new.waits_for is not None:
         if not is_steady:
             extra = new  # An upgrade would take the stop for its own. The move begins again afterwards.
@@ -99,12 +100,14 @@ def _is_arriving(plan: PlanBuilder, row: Container) -> bool:
     return not has_settled(plan, row) and not is_leaving(plan.state.hosts, row)
 
 
-def _pick_redundant(plan: PlanBuilder, old: Container, new: Container) -> Container | None:
+def _pick_redundant(plan: PlanBuilder, service: Service, old: Container, new: Container) -> Container | None:
     """Return which of both has to go now, None while the new one has yet to settle."""
     if old.desired == "running" and has_ended(old):
         return new  # It was a job, and is done.
     if any(map(anonymous_data, plan.allocations.unit_of(old))):
         return new  # It has written its first data since the move began.
+    if new.waits_for is None and why_stop_pins(service, plan.allocations.unit_of(old)):
+        return new  # The move began before its host had reported that.
     if old.desired == "running" and is_leaving(plan.state.hosts, old):
         return old if has_settled(plan, new) else None
     return old if old.desired == "running" and has_settled(plan, new) and not has_settled(plan, old) else new

@@ -195,7 +195,8 @@ async def test_pace_is_that_of_the_files_or_of_the_last_upgrade(autojump_clock: 
 
 
 async def test_label_of_only_a_sidekick_does_not_let_a_redeploy_start_first(autojump_clock: MockClock) -> None:
-    helper = Sidekick(name="helper", launch=launch(image_uuid="docker:app", labels={START_FIRST_LABEL: "always"}))
+    labels = {START_FIRST_LABEL: "always", "corral.volumes": "shared"}
+    helper = Sidekick(name="helper", launch=launch(image_uuid="docker:app", labels=labels, data_volumes=("db:/db",)))
     async with opened(sidekicks=(helper,)) as shop:
         shop.replica.restore(replace(shop.replica.state, feature_level=4))
         app = shop.service("app")

@@ -71,7 +71,9 @@ def test_service_waits_for_its_own_copy_whoever_has_mounted_that_name(config: La
 
 def test_requested_host_becomes_the_home_at_level_4() -> None:
     state = replace(shop(scale=1, launch=DB), feature_level=4)
-    assert hosts(after(state, DOWN, visitor(DB, 3), UP)) == [3, 3]
+    state = done(after(state, DOWN), visitor(DB, 3))
+    placement = c.Placement(host_id=3, address=state.hosts[3].subnet.replace("0/24", "9"))  # As a leader of 0.4 does.
+    assert hosts(after(done(state, c.PlaceContainer(id=2, placement=placement, why="")), UP)) == [3, 3]
 
 
 @pytest.mark.parametrize("config", [DB, PG])
