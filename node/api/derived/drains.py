@@ -9,6 +9,7 @@ from node.plan.engine_health import is_engine_responsive
 from node.plan.leader.placement.staying import AwaitedJobs, why_awaits_upgrade, why_unit_stays
 from node.state.jobs import has_ended
 from node.state.rules.affinity import is_global
+from node.state.rules.unfinished_upgrade import lacks_data_rules
 from node.state.service_states import STEADY_STATES
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
@@ -20,6 +21,8 @@ and the container no longer runs.
 """
 ContainersByService = Mapping[int, Sequence[Container]]
 """The containers of each service, on all hosts, by service id."""
+LEFTOVER_GRACE_MS = 60_000
+"""How long a drain lasts at least after the host's return or deactivation, while hosts cannot report leftovers."""
 
 
 def drain_values(
@@ -55,8 +58,13 @@ def drain_values(
     return {"containers": found, "deadline": drain.until, "state": "draining" if is_busy else "drained"}
 
 
-def awaited_host_report(host: Host) -> str | None:
-    """Return why a host may still run workloads that the state does not list, so that its drain is not done."""
+def awaited_host_report(state: State, host: Host, now: int) -> str | None:
+    """Return why a host may still run workloads that the state does not list, so that its drain is not done.
+
+    `now` is in epoch milliseconds.
+    """
+    if host.up and lacks_data_rules(state) and 0 <= now - (host.since or 0) < LEFTOVER_GRACE_MS:
+        return "before `node upgrade --finish`, a drain gives it a minute to stop any containers that were replaced"
     if host.up and host.may_run_leftovers and is_engine_responsive(host):
         return "it stops containers that were replaced while it was down; if this lasts, see `docker ps` there"
     is_starting = host.up and host.orchestrator is not None and host.orchestrator.phase == "starting"

@@ -610,5 +610,5 @@ async def test_drain_waits_for_containers_that_were_given_up_during_an_outage(au
         await host.consensus.submit(Batch(commands=outage))
         await trio.sleep(800)
         assert (host.rows(), [each.status for each in host.held()]) == ([], ["running"])
-        assert "docker ps" in str(awaited_host_report(host.consensus.state.hosts[1]))
-        await until(lambda: not awaited_host_report(host.consensus.state.hosts[1]), 150)
+        assert "docker ps" in str(awaited_host_report(host.consensus.state, host.consensus.state.hosts[1], 0))
+        await until(lambda: not awaited_host_report(host.consensus.state, host.consensus.state.hosts[1], 0), 150)
