@@ -9,7 +9,7 @@ from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
-from node.state.rules.untracked_data import UntrackedUse, find_untracked_data, untracked_on_host
+from node.state.rules.untracked_data import UntrackedUse, find_unlisted_data, untracked_on_host
 from node.steps import Steps, finish
 
 MAX_NAMED = 10
@@ -56,9 +56,10 @@ def describe_host_data(
 
     If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first. It says
     how to save them, unless a recovery gives the host up (`is_given_up`). Next is what the host may have of the
-    cluster's `untracked` data.
+    cluster's `untracked` data, which leaves half of the MAX_NAMED places to its tracked data.
     """
-    found = untracked_on_host(state, untracked, host) + describe_data(state, data_on_host(state, host.id))
+    others, room = untracked_on_host(state, untracked, host), MAX_NAMED // 2
+    found = others[:room] + describe_data(state, data_on_host(state, host.id)) + others[room:]
     if not is_only_control(state, host):
         return found
     chosen = state.environments[host.environment_id].orchestration
@@ -77,7 +78,7 @@ def summarize_given_up(state: State, host_ids: Iterable[int]) -> dict[int, str]:
 
     This is slow for a large state.
     """
-    uses, hosts = finish(find_untracked_data(state)), (state.hosts[each] for each in host_ids)
+    uses, hosts = finish(find_unlisted_data(state)), (state.hosts[each] for each in host_ids)
     return {host.id: abbreviate(describe_host_data(state, host, uses, is_given_up=True), MAX_NAMED) for host in hosts}
 
 
@@ -95,7 +96,7 @@ def check_safe_to_remove(state: State, host: Host) -> None:
 
 def check_no_untracked_data(state: State, host: Host) -> Steps[None]:
     """Raise RefusedError if `host` may have untracked data. A consent covers its other data, so that is named too."""
-    uses = yield from find_untracked_data(state)
+    uses = yield from find_unlisted_data(state)
     if any(each.may_be_on(host) for each in uses):
         data = abbreviate(describe_host_data(state, host, uses), MAX_NAMED)
         message = f"only {host.name} has {data}: see `node problems`; to give up what has no backup, add loseData=true"

@@ -42,7 +42,7 @@ from node.plan.tunnel_health import describe_tunnel
 from node.runtime.slices import in_slices
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import capacity_of, reserved_on
-from node.state.rules.untracked_data import UntrackedUse, find_untracked_data
+from node.state.rules.untracked_data import UntrackedUse, find_unlisted_data
 from node.state.tables.clouds import machine_of_host
 from node.steps import Steps
 
@@ -157,7 +157,7 @@ async def _checked_removal(call: Call, row: Host) -> RemoveHost:
 
 
 def _untracked_uses(index: Index) -> Steps[list[UntrackedUse]]:
-    return find_untracked_data(index.state)
+    return find_unlisted_data(index.state)
 
 
 def _data_values(call: Call, row: Host) -> Values:

@@ -5,7 +5,7 @@ empty volume for it. The scheduler and the API tell such a copy from a service's
 """
 
 from collections import defaultdict
-from collections.abc import Generator, Iterable, Mapping, Sequence, Set
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence, Set
 from functools import cached_property
 
 from msgspec.structs import replace
@@ -101,6 +101,28 @@ def own_copies(
         if any(inherits_volume(unit.get(each.sidekick, service.launch), each.path) for each in slots):
             found[ANONYMOUS].add(record.host.id)
     return dict(found)
+
+
+def unrecorded_data(state: State, service: Service, records: Collection[HostRecords]) -> dict[str, bool]:
+    """Return the volumes and folders that no host records as a service's own, for a service without containers.
+
+    The value tells whether the record was probably lost, as happened under Corral 0.4 when a container requested
+    another host. It is False if this version of the service has never run, or if a service that follows its data has
+    the record: at feature level 4 only the last user is recorded.
+    """
+    launches = launches_of(service.launch, service.sidekicks)
+    if not service.create_index or service.removed is not None or is_global(service.launch.labels):
+        return {}
+    names = {name for each in launches for name in local_data(each)}
+    return {
+        name: not service.never_ran and not any(_follows(state, user) for each in records for user in each.users(name))
+        for name in sorted(names.difference(own_copies(service, names, (), records)))
+    }
+
+
+def _follows(state: State, service_id: int) -> bool:
+    row = state.services.get(service_id)
+    return row is not None and row.removed is None and follows_data(launches_of(row.launch, row.sidekicks))
 
 
 def is_separate_copy(state: State, users: Iterable[int]) -> bool:

@@ -13,12 +13,14 @@ from node.model import Container, Host, LaunchConfig, Service, State
 from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
+from node.state.resources.volume_copies import RecordIndex, requested_host, unrecorded_data
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
     MOVE_LABEL,
     anonymous_data,
     is_system_path,
+    local_data,
     may_lose_data,
     overlap,
     service_exists,
@@ -29,6 +31,7 @@ from node.state.rules.affinity import RULE_PREFIX, is_global
 from node.state.rules.databases import mounted_data_directory, untracked_data_directory
 from node.state.rules.disposable_providers import level_blockers, with_suspended_labels
 from node.state.service_states import STATE_TRAITS
+from node.state.units import launches_of
 
 ROWS_PER_STEP = 1000
 """Most containers that a search passes over before it lets other tasks run."""
@@ -120,6 +123,37 @@ def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse
         if is_suspect or number % ROWS_PER_STEP == 0:
             yield
     return found
+
+
+def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]]:
+    """Return the data that a host may have although its records do not list it. Yields to let other tasks run.
+
+    That is untracked data, and the `unrecorded_data` of stopped services whose record another host's copy has erased.
+    """
+    found = yield from find_untracked_data(state)
+    index, running, copied = RecordIndex(), set[int | None](), set[str]()
+    for number, row in enumerate((each for each in state.containers.values() if each.removed is None), 1):
+        running.add(row.service_id)
+        copied.update(local_data(row.launch) if row.launch.requested_host_id else ())
+        if number % ROWS_PER_STEP == 0:
+            yield
+    for service in (each for each in state.services.values() if each.id not in running):
+        records = index.of_environment(state, service.environment_id)
+        host_id = requested_host(launches_of(service.launch, service.sidekicks))
+        for name, is_lost in unrecorded_data(state, service, records).items():
+            if is_lost and (name in copied or any(name in each.owners for each in records)):
+                found.append(UntrackedUse(service, UntrackedData(name, "start the service"), host_id))
+        yield
+    return found
+
+
+def left_untracked(owner: Service | Container) -> UntrackedUse | None:
+    """Return the untracked volume or folder that the removal of a service or stand-alone container leaves, or None."""
+    if isinstance(owner, Service):
+        data = _of_service(owner) if owner.create_index and owner.removed is None else None
+    else:
+        data = untracked_in([owner.launch]) if owner.seen.starts else None
+    return data and UntrackedUse(owner, data)
 
 
 def untracked_on_host(state: State, uses: Iterable[UntrackedUse], host: Host) -> list[str]:

@@ -380,14 +380,16 @@ def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str
 def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
     """Record in `Host.volumes` that these hosts have a volume or folder that was created outside the cluster.
 
-    Does nothing if the cluster already knows where the volume is. Outdated and incomplete copies are skipped.
+    Does nothing if the cluster already knows where the volume is, unless a user has chosen these copies. Outdated and
+    incomplete copies are skipped.
     """
     name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
     if not 0 < len(name) <= MAX_NAME or len({row.environment_id for row in rows}) != 1:
         raise RefusedError("InvalidOption", "expected a volume or folder, and hosts of one environment")
     has_home = volumes_with_home(txn, rows[0].environment_id, {name})
     for row in rows:
-        if not has_home and not blocking_claim(row, [name], "container"):
+        is_new = not has_home or (command.is_chosen and name not in dict(row.volumes))
+        if is_new and not blocking_claim(row, [name], "container"):
             check_room(txn.view(), txn.allocations, row, [name])
             slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
             home = msgspec.structs.replace(row, volume_slots=slots)
