@@ -11,7 +11,7 @@ from node.cli.commands.releases import releases, rollback
 from node.cli.commands.upgrades import STACK_COMMANDS
 from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
+from node.cli.confirming import confirm, count, delete_owner, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
 from node.cli.finding import check_isolated
 from node.cli.inputs import check_name
@@ -212,7 +212,7 @@ def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
     warn_of_anonymous_volumes(session, (row for each in found for row in each.row.get("services") or ()))
     confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)
     for each in found:
-        session.client.delete(session.path("stack", each.id))
+        delete_owner(session, session.path("stack", each.id), yes=yes)
     wait_for(session, [Goal("stack", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")

@@ -15,6 +15,7 @@ import msgspec
 from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
 from node.cli.compose.routing import networks_body, routing_body, routing_fields, rules_body, strip_type_and_nulls
+from node.cli.confirming import delete_owner
 from node.cli.errors import CliError
 from node.cli.finding import check_isolated, require_domain_options
 from node.cli.inputs import read_restart
@@ -273,9 +274,10 @@ class RemoteStack:
         ]
         self.act(name, "setservicelinks", {"serviceLinks": wanted})
 
-    def remove(self, name: str) -> None:
-        """Begin to remove a service."""
-        self._cache_row(self.session.client.delete(self.session.path("service", self.require(name)["id"])))
+    def remove(self, name: str, *, yes: bool | None) -> None:
+        """Begin to remove a service. `yes` is passed to `delete_owner`; with None, the API's refusal is final."""
+        path = self.session.path("service", self.require(name)["id"])
+        self._cache_row(self.session.client.delete(path) if yes is None else delete_owner(self.session, path, yes=yes))
 
     def _cache_row(self, row: Json) -> None:
         self.services[row["name"].lower()] = row
