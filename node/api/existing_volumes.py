@@ -1,8 +1,9 @@
 """Finds named volumes and folders that exist on a host before the cluster knows them, and records their home.
 
-The API does this before it submits any command with a launch config. Otherwise the scheduler could choose another host,
-where Docker would create an empty volume or folder of the same name. Only data without a home gets one, so a stale copy
-never becomes a second home. If the hosts' replies leave the home in doubt, the request is refused.
+The API does this before it submits a command with a launch config, or resumes a service whose data has no record.
+Otherwise the scheduler could choose another host, where Docker would create an empty volume or folder of the same name.
+A stale copy never becomes a second home without the user's word. If the hosts' replies leave the home in doubt, the
+request is refused.
 
 Below feature level 5 the state records no homes, so a unit must be confined to the hosts with its data instead.
 """
@@ -10,11 +11,9 @@ Below feature level 5 the state records no homes, so a unit must be confined to 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from node import commands as c
 from node.api.calls.call import Call
-from node.api.data_rules import DATA_RULES_LEVEL, FINISH, check_data_rules, runs_older_release, with_data_rules
+from node.api.data_rules import check_data_rules, runs_older_release, with_data_rules
 from node.api.derived.index import Index
 from node.http.server.errors import ApiError
 from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
@@ -32,6 +31,7 @@ from node.state.resources.volume_copies import (
     is_separate_copy,
     names_host,
     requested_host,
+    unrecorded_data,
 )
 from node.state.resources.volumes import (
     MOVE_LABEL,
@@ -52,6 +52,7 @@ from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE, mode_change_losses
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
+from node.state.rules.unfinished_upgrade import FINISH, lacks_data_rules, upgraded
 from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses, without_data_of
 from node.state.units import launches_of
 
@@ -73,6 +74,8 @@ class _Unit(NamedTuple):
     previous: Sequence[LaunchConfig] = ()
     """The configs that an upgrade replaces."""
     has_had_containers: bool = False
+    unrecorded: Mapping[str, bool] = {}
+    """The `unrecorded_data` of a service that is resumed."""
 
     @property
     def is_service(self) -> bool:
@@ -99,12 +102,14 @@ class _Unit(NamedTuple):
 
 
 class _Wanted(NamedTuple):
-    """The volumes and folders that a command mounts in one environment; both maps are by name."""
+    """The volumes and folders that a command mounts in one environment; the maps are by name."""
 
     units: dict[str, _Unit]
     """One unit that mounts the data: the one with the highest of the `_Unit.priorities`."""
     fixed: dict[str, list[_Unit]]
     """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
+    unrecorded: dict[str, bool]
+    """The `_Unit.unrecorded` data of all units."""
 
 
 class _Copy(NamedTuple):
@@ -125,8 +130,11 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     """
     deployed = (unit for each in _commands_in(command) for unit in _units_in(call.state, each))
     checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
+    records = RecordIndex()
+    resumed = (_resumed_by(call, each, records) for each in _commands_in(command))
+    checked += [unit async for unit in with_checkpoints(resumed)]
     await _check_upgrades(call, command)
-    if is_older := call.state.feature_level < DATA_RULES_LEVEL:
+    if is_older := lacks_data_rules(call.state):
         await check_data_rules(call, command)
     shared = shared_folders(call.state.settings)
     wanted: dict[int, _Wanted] = {}
@@ -135,8 +143,9 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
-        names = await _check_older_unit(call, unit, names) if is_older else names
-        units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
+        names = _without_judged(unit, names) if is_older else names
+        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, {}))
+        unrecorded.update({name: is_lost or unrecorded.get(name, False) for name, is_lost in unit.unrecorded.items()})
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
         for name, priority in unit.priorities(names).items():
@@ -148,27 +157,19 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
             if is_older:
                 await _check_is_confined(call, name, data.units[name], found)
                 continue
-            host_ids, for_global = tuple(sorted(found)), data.units[name].is_global
-            await call.node.replica.submit(
-                c.RecordVolumeHomes(name=name, host_ids=host_ids, for_global_service=for_global)
+            record = c.RecordVolumeHomes(
+                name=name,
+                host_ids=tuple(sorted(found)),
+                for_global_service=data.units[name].is_global,
+                is_chosen=name in data.unrecorded,
             )
+            await call.node.replica.submit(record)
 
 
-async def _check_older_unit(call: Call, unit: _Unit, names: list[str]) -> list[str]:
-    """Return those of a unit's data `names` that `_check_upgrades` has not judged, at feature level 4.
-
-    Raises ApiError if the unit begins to request a host for data that another has: the state would forget that copy.
-    """
+def _without_judged(unit: _Unit, names: list[str]) -> list[str]:
+    """Return those of a unit's data `names` that `_check_upgrades` has not judged, at feature level 4."""
     judged = unit.previous if untracked_in(unit.previous) else list(filter(may_lose_data, unit.previous))
-    names = without_data_of(judged, names) if unit.has_had_containers else names
-    if host_id := requested_host(unit.launches):
-        known = await _known_copies(call, unit.environment_id)
-        previous = unit.previous if requested_host(unit.previous) == host_id else ()
-        for name in sorted(set(names).difference(*map(local_data, previous))):
-            if others := [call.state.hosts[each] for each in known.get(name, ()) if each != host_id]:
-                what = f"requesting a host would make the cluster forget {_title(name)} on {_names(others)}"
-                raise ApiError("Conflict", f"{what}: use a host rule instead, or {FINISH}")
-    return names
+    return without_data_of(judged, names) if unit.has_had_containers else names
 
 
 async def _check_is_confined(call: Call, name: str, unit: _Unit, found: Set[int]) -> None:
@@ -205,10 +206,10 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
             rows = call.index.containers_of_service.get(service.id, ())
             data = data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
             count += bool(data.trackable)
-            is_older = call.state.feature_level < DATA_RULES_LEVEL or any(map(reports_untracked_volumes, rows))
+            is_older = lacks_data_rules(call.state) or any(map(reports_untracked_volumes, rows))
             if is_older and not upgrade.abandon_data:
                 losses += unmounted_data(newer, service, rows, upgrade.launch, upgrade.sidekicks)
-                losses += mode_change_losses(newer, records, service, _upgraded(service, upgrade), rows)
+                losses += mode_change_losses(newer, records, service, upgraded(service, upgrade), rows)
                 losses += [f"{service.name} {data.warning}: {FINISH}, or confirm this"] if data.warning else []
                 untracked = untracked_losses(call.state, service, rows, next(_units_in(call.state, upgrade)).launches)
                 losses += [each async for each in with_checkpoints(untracked) if each]
@@ -271,11 +272,6 @@ def _data_is_elsewhere(name: str, homes: Sequence[Host]) -> ApiError:
     )
 
 
-def _upgraded(service: Service, upgrade: c.UpgradeService) -> Service:
-    by_name = {each.name.lower(): each for each in (*service.sidekicks, *upgrade.sidekicks)}
-    return replace(service, launch=upgrade.launch, sidekicks=tuple(by_name.values()))
-
-
 def _unit_of(stack: Stack | c.CreateStack, name: str, config: ServiceConfig) -> _Unit:
     launches = launches_of(config.launch, config.sidekicks)
     if sum(len(each.data_volumes) for each in launches) <= MAX_VOLUMES:  # The state has not refused larger ones yet.
@@ -305,7 +301,7 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            unit = _unit_of(state.stacks[service.stack_id], service.name, _upgraded(service, command))
+            unit = _unit_of(state.stacks[service.stack_id], service.name, upgraded(service, command))
             previous = effective_launches(service.launch, service.sidekicks)
             yield unit._replace(previous=previous, has_had_containers=service.create_index > 0)
         case c.CreateStack():
@@ -314,34 +310,65 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
             yield from (_unit_of(stack, each.name, each) for each in command.services)
 
 
+def _started_service(command: c.AnyCommand) -> int | None:
+    match command:
+        case c.ActivateService():
+            return command.id
+        case c.UpdateService() if command.scale:
+            return command.id
+        case c.UpgradeToService():
+            return command.to_id
+        case _:
+            return None
+
+
+def _resumed_by(call: Call, command: c.AnyCommand, records: RecordIndex) -> _Unit | None:
+    """Return the unit of a service without containers that `command` starts, if it follows `unrecorded_data`."""
+    if (service_id := _started_service(command)) is None:
+        return None
+    service, rows = call.state.services.get(service_id), call.index.containers_of_service.get(service_id, ())
+    if service is None or any(row.removed is None for row in rows) or not _data_followed_by(service):
+        return None
+    unrecorded = unrecorded_data(call.state, service, records.of_environment(call.state, service.environment_id))
+    unit = _unit_of(call.state.stacks[service.stack_id], service.name, service)
+    return unit._replace(unrecorded=unrecorded) if unrecorded else None
+
+
 async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:
     """Return the host ids to record for each volume or folder that exists without a home."""
-    units, fixed = wanted
+    units, fixed, unrecorded = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
-    if call.state.feature_level < DATA_RULES_LEVEL:
+    confirmed -= unrecorded.keys()
+    if lacks_data_rules(call.state):
         confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()
     unconfirmed = {name for name in units.keys() - names - confirmed if units[name].follows_data}
     if not (asked := names | unconfirmed | (fixed.keys() - confirmed)):
         return {}
     copies, silent = await _search(call, hosts, asked)
+    excused = {name for name, is_lost in unrecorded.items() if not is_lost}
+    chosen: dict[str, set[int]] = {}
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
     async for name in with_checkpoints(sorted(asked & fixed.keys())):
         await _check_runs_where_found(call, name, fixed[name], copies.get(name, ()), silent)
     async for name in with_checkpoints(sorted(unconfirmed)):
-        check_none_silent(awaited_hosts(units[name].launches, silent), _title(name))
-        _check_no_better_copy(name, units[name], _allowed(units[name], hosts, homes), copies.get(name, ()), homes[name])
+        unit, found_copies = units[name], copies.get(name, ())
+        check_none_silent(awaited_hosts(unit.launches, () if name in excused else silent), _title(name))
+        if name in unrecorded:
+            chosen |= _choose_forgotten_copy(call.state, name, unit, found_copies, homes[name])
+        else:
+            _check_no_better_copy(name, unit, _allowed(unit, hosts, homes), found_copies, homes[name])
     # What only one host has comes first, since it ties its unit to that host.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
-        if name not in confirmed:
+        if name not in confirmed and name not in excused:
             check_none_silent(awaited_hosts(units[name].launches, silent), _title(name))
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
     found = (name for name in names & copies.keys() if units[name].is_global)
     homes |= {name: {each.host.id for each in copies[name]} for name in found}
-    return {name: homes[name] for name in ordered if name in homes}
+    return {name: homes[name] for name in ordered if name in homes} | chosen
 
 
 async def _search(call: Call, hosts: Sequence[Host], names: Set[str]) -> tuple[dict[str, list[_Copy]], list[Host]]:
@@ -469,6 +496,30 @@ def _check_no_better_copy(
             f" which may be empty or older: compare their files, since even a copy listed as outdated may be the"
             f" current one; then remove the other with `node volume rm HOST:{name}`, or {_PIN}",
         )
+
+
+def _choose_forgotten_copy(
+    state: State, name: str, unit: _Unit, copies: Sequence[_Copy], homes: Set[int]
+) -> dict[str, set[int]]:
+    """Return the hosts to record for `name` if a resumed unit is to use a copy on none of the known `homes`.
+
+    Raises ApiError if there is such a copy, and the unit is neither pinned to a host nor has its data per host.
+    """
+    if not (forgotten := [each.host for each in copies if each.host.id not in homes]):
+        return {}
+    has_chosen = names_host(unit.launches) or declares_per_host(unit.launches)
+    picked = _pick_homes(name, unit, [each.host for each in copies], {}) if has_chosen else None
+    if picked is not None and picked <= homes:
+        return {}
+    if picked is not None and not lacks_data_rules(state):
+        return {name: picked}
+    known = _names([state.hosts[each] for each in sorted(homes)])
+    advice = "compare their files, and pin the service to the right host, as with `node compose up --on HOST`"
+    raise ApiError(
+        "Conflict",
+        f"{_title(name)} has data on {_names(forgotten)}, but the cluster knows only the copy on {known}: {advice}"
+        + (f"; for {_names(forgotten)}, {FINISH}" if lacks_data_rules(state) else ""),
+    )
 
 
 def _check_spellings(names: Set[str], copies: Mapping[str, Sequence[_Copy]], *, may_name_them: bool) -> None:

@@ -19,6 +19,7 @@ from node.config import FEATURE_LEVEL, VERSION
 from node.installation.layout import InstallDir
 from node.installation.releases import install_release
 from node.installation.wheels import pack_dependencies
+from node.state.rules.affinity import HOST_LABEL, ON_HOST
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.shop import PROJECT, ShopClient, copy_project
 from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
@@ -380,6 +381,7 @@ def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, 
         lab.exec("h2", ["docker", "exec", "theirs-db-1", "psql", "-c", "CREATE TABLE rows AS SELECT 7 AS n"])
 
         assert "/var/lib/pg" in lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False).stderr
+        assert "db keeps data in /var/lib/pg" in lab.exec("h1", [CORRAL, "stack", "rm", "older"], check=False).stderr
         assert "--adopt" in database.compose("up -d", db=SERVER).stderr
         lab.exec("h2", [*theirs, "down"])
         assert "theirs_data exists on h2" in database.compose("up -d", db=SERVER).stderr
@@ -388,3 +390,71 @@ def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, 
         assert database.sql("h2", "SELECT n FROM rows") == "7"
         assert "corral.volumes" in database.compose("scale db=2", db=SERVER).stderr
         assert (database.servers(), installed.level()) == (["db"], FEATURE_LEVEL - 1)
+        assert "db keeps data in /var/lib/pg" in lab.exec("h1", [CORRAL, "stack", "rm", "older", "--yes"]).stderr
+
+
+@pytest.mark.tier(4)
+def test_late_writes_survive_before_the_upgrade_is_finished(previous: InstallDir, tmp_path: Path) -> None:
+    """Redis first writes to its anonymous volume when it stops: in a drain, a start-first upgrade, and a move."""
+    redis = ("redis:alpine", "-v", "/data", "--", "redis-server", "--dir", "/data", "--save", "3600 1")
+    names = ("drained", "overlapped", "moved")
+    with _running(previous, tmp_path) as installed:
+        cluster = installed.cluster
+        offer_libraries(installed)
+        for name in names:
+            cluster.lab.exec("h1", [CORRAL, "service", "create", f"shop/{name}", *redis], timeout=PATIENCE)
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+
+        def ask(name: str, *words: str) -> str:
+            answers = (cluster.inside(host, f"shop_{name}_1", "redis-cli", *words, check=False) for host in HOSTS)
+            return "".join(each.stdout for each in answers).strip()
+
+        def write(name: str) -> str:
+            assert ask(name, "set", "key", "kept") == "OK"
+            return cluster.host_of(cluster.find(f"shop_{name}_1"))
+
+        write("overlapped")
+        cluster.node("h1", "service", "upgrade", "shop/overlapped", "--label", "a=b", "--start-first", timeout=200)
+        cluster.node("h1", "service", "finish", "shop/overlapped")
+        found = {"overlapped": ask("overlapped", "get", "key")}
+        elsewhere = f"{HOST_LABEL}_ne={ON_HOST}{write('moved')}"
+        moved = ("service", "upgrade", "shop/moved", "--label", elsewhere, "--wait-timeout", "20")
+        said = cluster.lab.exec("h1", [CORRAL, *moved], check=False, timeout=PATIENCE).stderr
+        cluster.node("h1", "service", "rollback" if "--finish" in said else "finish", "shop/moved")
+        found["moved"] = ask("moved", "get", "key")
+        drain = cluster.lab.exec("h1", [CORRAL, "host", "drain", write("drained")], check=False, timeout=PATIENCE)
+        assert found | {"drained": ask("drained", "get", "key")} == dict.fromkeys(names, "kept")
+        assert "it may write to an anonymous volume when it stops" in drain.stdout + drain.stderr
+        assert installed.level() == FEATURE_LEVEL - 1
+
+
+@pytest.mark.tier(4)
+def test_database_finds_the_copy_that_the_previous_release_forgot(previous: InstallDir, tmp_path: Path) -> None:
+    """Corral 0.4 forgets a stopped database's volume when a container with that volume's name requests another host."""
+    with _running(previous, tmp_path) as installed:
+        lab, database = installed.cluster.lab, Database(installed.cluster, "older")
+        lab.load("postgres", *HOSTS)
+        offer_libraries(installed)
+        project = {"services": {"db": SERVER}, "volumes": {"data": {}}}
+        lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps(project))
+        compose = [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml"]
+        lab.exec("h1", [*compose, "up", "-d"], timeout=PATIENCE)
+        database.wait_ready(home := database.home())
+        database.sql(home, "CREATE TABLE rows AS SELECT 7 AS n")
+        lab.exec("h1", [*compose, "scale", "db=0"], timeout=PATIENCE)
+        other = next(each for each in HOSTS if each != home)
+        visitor = ("visitor", "nginx:1.8-alpine", "--host", other, "-v", "older_data:/data")
+        lab.exec("h1", [CORRAL, "container", "create", *visitor], timeout=PATIENCE)
+        lab.exec("h1", [CORRAL, "container", "rm", "visitor", "--yes"], timeout=PATIENCE)
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+
+        refusal = f"older_data has data on {home}"
+        assert refusal in database.compose("scale db=1", db=SERVER).stderr, f"it runs on {database.home()}, not {home}"
+        installed.upgrade("h1", "--finish").check_returncode()
+        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
+        assert refusal in database.compose("scale db=1", db=SERVER).stderr
+        removal = lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False)
+        assert "older_data (older/db, if it has run there)" in removal.stderr
+        database.compose(f"up -d --on {home}", db=SERVER | {"scale": 1}).check_returncode()
+        database.wait_ready(home)
+        assert database.sql(home, "SELECT n FROM rows") == "7"

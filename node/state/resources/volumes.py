@@ -340,11 +340,6 @@ def allows_overlap(new: Iterable[LaunchConfig], feature_level: int = 5) -> bool:
     return all(labelled) if feature_level >= 5 else any(labelled)
 
 
-def partly_allows_overlap(new: Collection[LaunchConfig]) -> bool:
-    """Whether only some containers of a unit have START_FIRST_LABEL, which feature level 4 takes for all of them."""
-    return allows_overlap(new, 4) and not allows_overlap(new)
-
-
 def why_old_stops_first(
     old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str], feature_level: int = 5
 ) -> str | None:

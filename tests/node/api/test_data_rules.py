@@ -6,12 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.api.derived.drains import LEFTOVER_GRACE_MS
 from node.model import Sidekick, State
 from node.plan.leader.features import supported_level
-from node.state.resources.volumes import START_FIRST_LABEL
+from node.ports import EngineVolume
+from node.state.resources.volumes import MAX_REMEMBERED, START_FIRST_LABEL
 from node.state.rules.affinity import HOST_LABEL, pinned_to
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
-from tests.node.api.client import Client
+from tests.node.api.client import Answer, Client
 from tests.node.api.test_existing_volumes import GLOBAL, IN_FOLDER, LAUNCH, PROJECT, Site
 from tests.node.plan.leader.placement.test_volume_homes import after
 from tests.node.plan.leader.test_features import heard
@@ -19,6 +21,7 @@ from tests.node.state.tables.test_volume_backups import report, with_database
 
 OLDER = with_stack(grown(3, feature_level=4))
 PER_HOST = {"corral.volumes": "per-host"}
+DOWN = c.UpdateService(id=1, scale=0)
 
 
 def running(mount: str = "db:/data", sidekicks: tuple[Sidekick, ...] = (), **fields: Any) -> State:
@@ -63,17 +66,116 @@ async def test_data_is_searched_for_again_until_a_container_has_had_it() -> None
     assert await upgrade(site, {}) == 409
 
 
-@pytest.mark.parametrize("scale", [0, 1])
-async def test_requested_host_must_not_make_the_state_forget_a_copy(scale: int) -> None:
-    site = Site(state=after(running(), c.UpdateService(id=1, scale=scale)))
-    assert (await site.create(requestedHostId="1h2", labels=PER_HOST)).status == 409
-    assert (await site.create(labels=pinned_to("h2", PER_HOST))).status == 201
-
-
-async def test_label_of_a_sidekick_lets_no_two_writers_overlap() -> None:
+@pytest.mark.parametrize("level", [4, 5])
+async def test_label_of_a_sidekick_lets_no_two_writers_overlap(level: int) -> None:
     labels = {START_FIRST_LABEL: "always"}
-    site = Site(state=running(sidekicks=(Sidekick(name="helper", launch=launch(labels=labels)),)))
-    assert [await upgrade(site, {"labels": each}, startFirst=True) for each in ({}, labels)] == [409, 202]
+    state = replace(running(sidekicks=(Sidekick(name="helper", launch=launch(labels=labels)),)), feature_level=level)
+    for own in ({}, labels):
+        assert await upgrade(site := Site(state=state), {"labels": own}, startFirst=True) == 202
+        assert (begun := site.replica.state.services[1].upgrade) is not None
+        assert begun.start_first == bool(own)
+
+
+def forgotten(state: State, level: int = 5, owner: int = 0) -> Site:
+    """h1 and h2 have the volume `db`, and the state has a record only of h2's copy, as after a visitor under 0.4."""
+    hosts = {1: replace(state.hosts[1], volumes=()), 2: replace(state.hosts[2], volumes=(("db", owner),))}
+    site = Site(state=replace(state, feature_level=level, hosts=state.hosts | hosts))
+    for number in (1, 2):
+        site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True)
+    return site
+
+
+async def scale_up(site: Site) -> Answer:
+    return await site.client.put(f"{PROJECT}/services/1s1", {"scale": 1})
+
+
+@pytest.mark.parametrize("level", [4, 5])
+@pytest.mark.parametrize("start", ["scale", "activate", "stack", "successor"])
+async def test_service_whose_record_was_lost_starts_on_no_other_copy(level: int, start: str) -> None:
+    stop = (c.DeactivateService(id=1), c.UpdateService(id=1, scale=1)) if start in ("activate", "stack") else ()
+    state = after(with_service(running(), "old", scale=1), DOWN, *stop)
+    path, body = {
+        "activate": ("services/1s1?action=activate", {}),
+        "stack": ("environments/1e1?action=activateservices", {}),
+        "successor": ("services/1s2?action=upgrade", {"toServiceStrategy": {"toServiceId": "1s1", "finalScale": 1}}),
+    }.get(start, ("", {}))
+
+    async def resume(site: Site) -> Answer:
+        return await (site.client.post(f"{PROJECT}/{path}", body) if path else scale_up(site))
+
+    assert "db has data on h1, but the cluster knows only" in str((await resume(forgotten(state, level))).body)
+    assert (await resume(forgotten(state, level, owner=1))).status < 300
+
+
+@pytest.mark.parametrize(("level", "pin", "placed"), [(4, 1, []), (4, 2, [2]), (5, 1, [1]), (5, 2, [2]), (5, 3, [])])
+async def test_pin_chooses_between_a_forgotten_copy_and_a_known_one(level: int, pin: int, placed: list[int]) -> None:
+    pinned = c.UpgradeService(id=1, launch=launch(data_volumes=("db:/data",), labels=pinned_to(f"h{pin}", {})))
+    site = forgotten(after(running(), DOWN, pinned, c.FinishUpgrade(id=1)), level)
+    assert ((await scale_up(site)).status, site.placed_on()) == (200 if placed else 409, placed)
+
+
+@pytest.mark.parametrize(("case", "status"), [("lost", 409), ("recorded", 200), ("new", 200), ("neighbour", 200)])
+async def test_silent_host_delays_only_a_service_whose_record_is_probably_lost(case: str, status: int) -> None:
+    state = after(with_service(running(), "other", scale=0, launch=launch(data_volumes=("db:/data",))), DOWN)
+    if case == "new":
+        state = after(state, c.UpgradeService(id=1, launch=launch(data_volumes=("db:/data", "log:/log"))))
+        state = after(state, c.FinishUpgrade(id=1))
+    site = forgotten(state, owner={"lost": 0, "neighbour": 2}.get(case, 1))
+    del site.engines[node_id(1)]
+    assert (await scale_up(site)).status == status
+
+
+@pytest.mark.parametrize(("owner", "is_named"), [(0, True), (1, False)])
+async def test_host_that_may_have_a_forgotten_copy_is_not_removed_unasked(owner: int, is_named: bool) -> None:
+    site = forgotten(after(running(), DOWN), owner=owner)
+    site.replica.apply(c.SetHostState(id=1, state="inactive"))
+    answer = await site.client.delete(f"{PROJECT}/hosts/1h1")
+    assert (answer.status == 409, "db (shop/web, if it has run there)" in str(answer.body)) == (is_named, is_named)
+
+
+@pytest.mark.parametrize("path", ["services/1s1", "environments/1e1", "containers/1i2"])
+async def test_owner_of_untracked_data_is_removed_only_with_consent(path: str) -> None:
+    state = running("/var/lib:/var/lib", image_uuid="docker:mysql")
+    alone = c.CreateContainer(uuid="a", environment_id=5, name="a", launch=state.services[1].launch)
+    client = Site(state=after(state, alone)).client
+    refused = await client.delete(f"{PROJECT}/{path}")
+    assert (refused.status, "/var/lib/mysql" in refused.body["detail"]) == (409, True)
+    assert (await client.delete(f"{PROJECT}/{path}?loseData=true")).status < 300
+    assert (await Site(state=state).client.delete(f"{PROJECT}/containers/1i1")).status < 300
+    assert (await Site(state=running()).client.delete(f"{PROJECT}/services/1s1")).status < 300
+
+
+@pytest.mark.parametrize(("level", "status"), [(4, 409), (5, 200)])
+async def test_container_is_not_removed_from_a_host_whose_list_is_full(level: int, status: int) -> None:
+    state = running()
+    full = replace(state.hosts[1], volumes=tuple((f"v{each}", 1) for each in range(MAX_REMEMBERED)))
+    client = Site(state=replace(state, feature_level=level, hosts=state.hosts | {1: full})).client
+    assert (await client.delete(f"{PROJECT}/containers/1i1")).status == status
+
+
+@pytest.mark.parametrize(("level", "states"), [(4, ["draining", "drained"]), (5, ["draining", "draining"])])
+async def test_drain_waits_for_a_host_that_has_just_returned(level: int, states: list[str]) -> None:
+    site, seen = Site(state=replace(OLDER, feature_level=level)), list[str]()
+    for command in (c.MarkHostDown(id=2, why=""), c.DrainHost(id=2), c.MarkHostUp(id=2, why="")):
+        site.replica.now += LEFTOVER_GRACE_MS
+        site.replica.apply(command)
+    for _ in states:
+        seen.append((await site.client.get(f"{PROJECT}/hosts/1h2")).body["drain"]["state"])
+        site.replica.now += LEFTOVER_GRACE_MS
+    assert seen == states
+
+
+@pytest.mark.parametrize("was_replaced", [False, True])
+async def test_restore_into_the_copy_of_a_global_reader_waits_for_the_level(was_replaced: bool) -> None:
+    replica = with_database()
+    reader = launch(data_volumes=("db:/data:ro",), labels=GLOBAL)
+    state = after(with_service(replace(replica.state, feature_level=4), "reader", launch=reader))
+    [row] = (each for each in state.containers.values() if each.host_id == 2)
+    state = after(state, c.SetContainerDesired(id=row.id, desired="removed", why="")) if was_replaced else state
+    for host, status in (("1h1", 201), ("1h2", 409)):
+        body = {"operation": "restore", "hostId": host, "volumes": ["db"], "snapshots": {"db": "a" * 64}}
+        answer = await Site(state=state).client.post(f"{PROJECT}/volumetasks", body)
+        assert answer.status == status, answer.body
 
 
 @pytest.mark.parametrize(("level", "status"), [(4, 409), (5, 201)])
