@@ -29,6 +29,7 @@ from node.state.resources.volume_copies import (
     find_copies,
     follows_data,
     is_separate_copy,
+    may_lack_records,
     names_host,
     requested_host,
     unrecorded_data,
@@ -74,7 +75,7 @@ class _Unit(NamedTuple):
     previous: Sequence[LaunchConfig] = ()
     """The configs that an upgrade replaces."""
     has_had_containers: bool = False
-    unrecorded: Mapping[str, bool] = {}
+    unrecorded: Set[str] = frozenset()
     """The `unrecorded_data` of a service that is resumed."""
 
     @property
@@ -108,7 +109,7 @@ class _Wanted(NamedTuple):
     """One unit that mounts the data: the one with the highest of the `_Unit.priorities`."""
     fixed: dict[str, list[_Unit]]
     """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
-    unrecorded: dict[str, bool]
+    unrecorded: set[str]
     """The `_Unit.unrecorded` data of all units."""
 
 
@@ -130,9 +131,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     """
     deployed = (unit for each in _commands_in(command) for unit in _units_in(call.state, each))
     checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
-    records = RecordIndex()
-    resumed = (_resumed_by(call, each, records) for each in _commands_in(command))
-    checked += [unit async for unit in with_checkpoints(resumed)]
+    checked += [unit async for unit in with_checkpoints(_resumed_units(call, command))]
     await _check_upgrades(call, command)
     if is_older := lacks_data_rules(call.state):
         await check_data_rules(call, command)
@@ -144,8 +143,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
         names = _without_judged(unit, names) if is_older else names
-        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, {}))
-        unrecorded.update({name: is_lost or unrecorded.get(name, False) for name, is_lost in unit.unrecorded.items()})
+        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, set()))
+        unrecorded.update(unit.unrecorded)
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
         for name, priority in unit.priorities(names).items():
@@ -322,16 +321,21 @@ def _started_service(command: c.AnyCommand) -> int | None:
             return None
 
 
-def _resumed_by(call: Call, command: c.AnyCommand, records: RecordIndex) -> _Unit | None:
-    """Return the unit of a service without containers that `command` starts, if it follows `unrecorded_data`."""
-    if (service_id := _started_service(command)) is None:
-        return None
-    service, rows = call.state.services.get(service_id), call.index.containers_of_service.get(service_id, ())
-    if service is None or any(row.removed is None for row in rows) or not _data_followed_by(service):
-        return None
-    unrecorded = unrecorded_data(call.state, service, records.of_environment(call.state, service.environment_id))
-    unit = _unit_of(call.state.stacks[service.stack_id], service.name, service)
-    return unit._replace(unrecorded=unrecorded) if unrecorded else None
+def _resumed_units(call: Call, command: c.AnyCommand) -> Iterator[_Unit | None]:
+    """Yield the unit of each service without containers that `command` starts, if it follows `unrecorded_data`.
+
+    None lets other tasks run.
+    """
+    commands, records = list(_commands_in(command)), RecordIndex()
+    upgrades = {each.id: each for each in commands if isinstance(each, c.UpgradeService)}
+    started = (call.state.services.get(_started_service(each) or 0) for each in commands)
+    for service in (each for each in started if each is not None and may_lack_records(each)):
+        if any(row.removed is None for row in call.index.containers_of_service.get(service.id, ())):
+            continue
+        names = unrecorded_data(call.state, service, records.of_environment(call.state, service.environment_id))
+        config = upgraded(service, upgrades[service.id]) if service.id in upgrades else service
+        unit = _unit_of(call.state.stacks[service.stack_id], service.name, config)
+        yield unit._replace(unrecorded=names) if names and unit.follows_data else None
 
 
 async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:
@@ -339,7 +343,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     units, fixed, unrecorded = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
-    confirmed -= unrecorded.keys()
+    confirmed -= unrecorded
     if lacks_data_rules(call.state):
         confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()
@@ -347,14 +351,13 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     if not (asked := names | unconfirmed | (fixed.keys() - confirmed)):
         return {}
     copies, silent = await _search(call, hosts, asked)
-    excused = {name for name, is_lost in unrecorded.items() if not is_lost}
     chosen: dict[str, set[int]] = {}
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
     async for name in with_checkpoints(sorted(asked & fixed.keys())):
         await _check_runs_where_found(call, name, fixed[name], copies.get(name, ()), silent)
     async for name in with_checkpoints(sorted(unconfirmed)):
         unit, found_copies = units[name], copies.get(name, ())
-        check_none_silent(awaited_hosts(unit.launches, () if name in excused else silent), _title(name))
+        check_none_silent(awaited_hosts(unit.launches, silent), _title(name))
         if name in unrecorded:
             chosen |= _choose_forgotten_copy(call.state, name, unit, found_copies, homes[name])
         else:
@@ -362,7 +365,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     # What only one host has comes first, since it ties its unit to that host.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
-        if name not in confirmed and name not in excused:
+        if name not in confirmed:
             check_none_silent(awaited_hosts(units[name].launches, silent), _title(name))
         if name in copies:
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
@@ -501,14 +504,13 @@ def _check_no_better_copy(
 def _choose_forgotten_copy(
     state: State, name: str, unit: _Unit, copies: Sequence[_Copy], homes: Set[int]
 ) -> dict[str, set[int]]:
-    """Return the hosts to record for `name` if a resumed unit is to use a copy on none of the known `homes`.
+    """Return the host to record for `name` if a resumed unit is pinned to a copy on none of the known `homes`.
 
-    Raises ApiError if there is such a copy, and the unit is neither pinned to a host nor has its data per host.
+    Raises ApiError if there is such a copy, and no pin tells which one has the unit's data.
     """
     if not (forgotten := [each.host for each in copies if each.host.id not in homes]):
         return {}
-    has_chosen = names_host(unit.launches) or declares_per_host(unit.launches)
-    picked = _pick_homes(name, unit, [each.host for each in copies], {}) if has_chosen else None
+    picked = _pick_homes(name, unit, [each.host for each in copies], {}) if names_host(unit.launches) else None
     if picked is not None and picked <= homes:
         return {}
     if picked is not None and not lacks_data_rules(state):

@@ -173,6 +173,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """The exact build that each image name of the current version is pinned to, once a host has resolved it."""
     never_ran: bool = False
     """Whether no container of the current launch version has started yet; False in rows of older Corral releases."""
+    has_complete_records: Annotated[bool, Since(5)] = False
+    """Whether the service has got a container at feature level 5, from which hosts lose no record of its data."""
     launch_history: tuple[LaunchVersion, ...] = ()
     """Earlier launch versions, the most recently replaced last; node.state.launch_history limits their number."""
     skip_dependencies: tuple[str, ...] = ()

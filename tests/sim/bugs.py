@@ -325,7 +325,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a new container starts while the old one writes to its volume",
-        "node.state.tables.upgrades",
+        "node.state.resources.slot_volumes",
         "return why_old_stops_first(",
         "return True or why_old_stops_first(",
         SERVICES,

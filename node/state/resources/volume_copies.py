@@ -5,7 +5,7 @@ empty volume for it. The scheduler and the API tell such a copy from a service's
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Generator, Iterable, Mapping, Sequence, Set
+from collections.abc import Generator, Iterable, Mapping, Sequence, Set
 from functools import cached_property
 
 from msgspec.structs import replace
@@ -13,7 +13,15 @@ from msgspec.structs import replace
 from node.model import Container, Host, LaunchConfig, Service, SlotVolume, State
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.slot_volumes import inherits_volume, may_leave_data
-from node.state.resources.volumes import local_data, recorded_uses, service_exists, with_volumes_of, writable_sources
+from node.state.resources.volumes import (
+    is_within,
+    local_data,
+    recorded_uses,
+    service_exists,
+    shared_folders,
+    with_volumes_of,
+    writable_sources,
+)
 from node.state.rules.affinity import is_global, pinned_host
 from node.state.units import launches_of
 
@@ -103,24 +111,24 @@ def own_copies(
     return dict(found)
 
 
-def unrecorded_data(state: State, service: Service, records: Collection[HostRecords]) -> dict[str, bool]:
+def may_lack_records(service: Service) -> bool:
+    """Whether a service has had containers only below feature level 5, where records of its data could be erased."""
+    has_run = service.create_index > 0 and service.removed is None
+    return has_run and not service.has_complete_records and not is_global(service.launch.labels)
+
+
+def unrecorded_data(state: State, service: Service, records: Iterable[HostRecords]) -> set[str]:
     """Return the volumes and folders that no host records as a service's own, for a service without containers.
 
-    The value tells whether the record was probably lost, as happened under Corral 0.4 when a container requested
-    another host. It is False if this version of the service has never run, or if a service that follows its data has
-    the record: at feature level 4 only the last user is recorded.
+    The result is empty unless the service `may_lack_records`.
     """
-    launches = launches_of(service.launch, service.sidekicks)
-    if not service.create_index or service.removed is not None or is_global(service.launch.labels):
-        return {}
-    names = {name for each in launches for name in local_data(each)}
-    return {
-        name: not service.never_ran and not any(_follows(state, user) for each in records for user in each.users(name))
-        for name in sorted(names.difference(own_copies(service, names, (), records)))
-    }
+    launches, shared = launches_of(service.launch, service.sidekicks), shared_folders(state.settings)
+    names = {name for each in launches for name in local_data(each) if not is_within(name, shared)}
+    return names.difference(own_copies(service, names, (), records)) if may_lack_records(service) else set()
 
 
-def _follows(state: State, service_id: int) -> bool:
+def is_follower(state: State, service_id: int) -> bool:
+    """Whether an id is that of an existing service that `follows_data`."""
     row = state.services.get(service_id)
     return row is not None and row.removed is None and follows_data(launches_of(row.launch, row.sidekicks))
 

@@ -13,7 +13,13 @@ from node.model import Container, Host, LaunchConfig, Service, State
 from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
-from node.state.resources.volume_copies import RecordIndex, requested_host, unrecorded_data
+from node.state.resources.volume_copies import (
+    RecordIndex,
+    is_follower,
+    may_lack_records,
+    requested_host,
+    unrecorded_data,
+)
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -42,6 +48,8 @@ class UntrackedData(NamedTuple):
 
     place: str
     remedy: str
+    holds_level: bool = True
+    """Whether the data keeps the cluster below feature level 5."""
 
     def describe(self, owner: str) -> str:
         """Say what is wrong with the service or container named `owner`."""
@@ -76,6 +84,7 @@ _ANONYMOUS = UntrackedData(
     f"any anonymous volumes after the first {MAX_ANONYMOUS}",
     f"copy their files to named volumes, and mount those until fewer than {MAX_ANONYMOUS} anonymous ones remain",
 )
+_RESUME = "the record of its host was lost, so start the service, which searches all hosts"
 
 
 def untracked_in(launches: Iterable[LaunchConfig]) -> UntrackedData | None:
@@ -128,7 +137,8 @@ def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse
 def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]]:
     """Return the data that a host may have although its records do not list it. Yields to let other tasks run.
 
-    That is untracked data, and the `unrecorded_data` of stopped services whose record another host's copy has erased.
+    That is untracked data, and the `unrecorded_data` of stopped services if its record was probably erased: a copy of
+    it has a user that does not follow data.
     """
     found = yield from find_untracked_data(state)
     index, running, copied = RecordIndex(), set[int | None](), set[str]()
@@ -137,12 +147,12 @@ def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]
         copied.update(local_data(row.launch) if row.launch.requested_host_id else ())
         if number % ROWS_PER_STEP == 0:
             yield
-    for service in (each for each in state.services.values() if each.id not in running):
+    for service in (each for each in state.services.values() if each.id not in running and may_lack_records(each)):
         records = index.of_environment(state, service.environment_id)
         host_id = requested_host(launches_of(service.launch, service.sidekicks))
-        for name, is_lost in unrecorded_data(state, service, records).items():
-            if is_lost and (name in copied or any(name in each.owners for each in records)):
-                found.append(UntrackedUse(service, UntrackedData(name, "start the service"), host_id))
+        for name in sorted(unrecorded_data(state, service, records)):
+            if name in copied or any(not is_follower(state, user) for each in records for user in each.users(name)):
+                found.append(UntrackedUse(service, UntrackedData(name, _RESUME, holds_level=False), host_id))
         yield
     return found
 
@@ -165,7 +175,8 @@ def untracked_on_host(state: State, uses: Iterable[UntrackedUse], host: Host) ->
 def explain_untracked(state: State, use: UntrackedUse) -> tuple[str, str]:
     """Return a description of untracked data, and advice."""
     name, data = use.owner_name(state), use.data
-    what = data.describe(name) + (", and the features of this release wait for that" if state.feature_level < 5 else "")
+    waits = data.holds_level and state.feature_level < 5
+    what = data.describe(name) + (", and the features of this release wait for that" if waits else "")
     if isinstance(use.owner, Container):
         return what, f"create it again on its host: {data.advice}"
     return what, data.advice + (f"; then run `node service finish {name}`" if use.owner.upgrade else "")

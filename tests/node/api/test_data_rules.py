@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.api.derived.drains import LEFTOVER_GRACE_MS
+from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import Sidekick, State
 from node.plan.leader.features import supported_level
 from node.ports import EngineVolume
@@ -114,21 +115,30 @@ async def test_pin_chooses_between_a_forgotten_copy_and_a_known_one(level: int, 
     assert ((await scale_up(site)).status, site.placed_on()) == (200 if placed else 409, placed)
 
 
-@pytest.mark.parametrize(("case", "status"), [("lost", 409), ("recorded", 200), ("new", 200), ("neighbour", 200)])
-async def test_silent_host_delays_only_a_service_whose_record_is_probably_lost(case: str, status: int) -> None:
-    state = after(with_service(running(), "other", scale=0, launch=launch(data_volumes=("db:/data",))), DOWN)
-    if case == "new":
-        state = after(state, c.UpgradeService(id=1, launch=launch(data_volumes=("db:/data", "log:/log"))))
-        state = after(state, c.FinishUpgrade(id=1))
-    site = forgotten(state, owner={"lost": 0, "neighbour": 2}.get(case, 1))
+def stopped(level: int) -> State:
+    """Return a state with a database that has last run at this feature level, and is scaled to 0."""
+    state = with_service(replace(OLDER, feature_level=level), scale=1, launch=launch(data_volumes=("db:/data",)))
+    return after(state, DOWN)
+
+
+@pytest.mark.parametrize(("level", "owner", "status"), [(4, 0, 409), (4, 1, 200), (5, 0, 200)])
+async def test_silent_host_delays_only_a_service_whose_record_may_be_lost(level: int, owner: int, status: int) -> None:
+    site = forgotten(stopped(level), owner=owner)
     del site.engines[node_id(1)]
     assert (await scale_up(site)).status == status
 
 
-@pytest.mark.parametrize(("owner", "is_named"), [(0, True), (1, False)])
-async def test_host_that_may_have_a_forgotten_copy_is_not_removed_unasked(owner: int, is_named: bool) -> None:
-    site = forgotten(after(running(), DOWN), owner=owner)
+async def test_service_that_has_run_at_level_5_adopts_no_stale_copy() -> None:
+    site = Site(3, state=done(stopped(5), c.ForgetVolume(host_id=1, name="db")))
+    assert (await scale_up(site)).status == 200
+    assert not any(host.volumes for host in site.replica.state.hosts.values())
+
+
+@pytest.mark.parametrize(("level", "owner", "is_named"), [(4, 0, True), (4, 1, False), (5, 0, False)])
+async def test_host_with_a_forgotten_copy_is_not_removed_unasked(level: int, owner: int, is_named: bool) -> None:
+    site = forgotten(stopped(level), owner=owner)
     site.replica.apply(c.SetHostState(id=1, state="inactive"))
+    assert any(problems_of_untracked_data(site.replica.state)) == is_named
     answer = await site.client.delete(f"{PROJECT}/hosts/1h1")
     assert (answer.status == 409, "db (shop/web, if it has run there)" in str(answer.body)) == (is_named, is_named)
 
