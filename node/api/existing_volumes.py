@@ -311,7 +311,7 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
 
 def _started_service(command: c.AnyCommand) -> int | None:
     match command:
-        case c.ActivateService():
+        case c.ActivateService() | c.UpgradeService():
             return command.id
         case c.UpdateService() if command.scale:
             return command.id
@@ -322,7 +322,7 @@ def _started_service(command: c.AnyCommand) -> int | None:
 
 
 def _resumed_units(call: Call, command: c.AnyCommand) -> Iterator[_Unit | None]:
-    """Yield the unit of each service without containers that `command` starts, if it follows `unrecorded_data`.
+    """Yield the unit of each service without containers that `command` may start, if it follows `unrecorded_data`.
 
     None lets other tasks run.
     """

@@ -1759,6 +1759,13 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "service from level 4 takes a visitor's copy",
+        "node.plan.leader.placement.volume_homes",
+        "yield ForeignCopy(name, known[name])",
+        "yield from ()",
+        ("services",),
+    ),
+    Bug(
         "level 4 cuts a full list of volumes",
         "node.state.rules.unfinished_upgrade",
         "if max(len(named), len(anonymous)) <= MAX_REMEMBERED:",

@@ -21,7 +21,7 @@ from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import MAX_REMEMBERED, data_on_host
+from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, without_volumes
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.untracked_data import find_untracked_data, untracked_on_host, why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
@@ -754,8 +754,19 @@ class ServicesStory:
         self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
         await self._until(lambda: (visitor, 1) in self._serving(), "the visitor waits for ever")
         await self._until(lambda: (neighbour, 1) not in self._serving(), "the removal waits for ever")
+        await self._lose_record(service, home)
         for each in (service, neighbour, visitor):
             self._ask(c.RemoveService(id=each))
+
+    async def _lose_record(self, service: int, home: int) -> None:
+        """A stopped service from level 4, whose record a leader of Corral 0.4 has let go, takes no visitor's copy."""
+        world = self.world
+        hosts = world.state.hosts | {home: without_volumes(world.state.hosts[home], ["kept"])}
+        services = world.state.services | {service: replace(world.state.services[service], has_complete_records=False)}
+        world.state = replace(world.state, hosts=hosts, services=services)
+        self._ask(c.UpdateService(id=service, scale=1))
+        await self._wait(10)
+        self._require(all(row.service_id != service for row in world.rows()), "it starts on a visitor's copy")
 
     async def _remove_move_label(self) -> None:
         """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy.

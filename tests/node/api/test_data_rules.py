@@ -115,6 +115,12 @@ async def test_pin_chooses_between_a_forgotten_copy_and_a_known_one(level: int, 
     assert ((await scale_up(site)).status, site.placed_on()) == (200 if placed else 409, placed)
 
 
+async def test_waiting_service_returns_to_a_forgotten_copy_when_it_is_pinned_there() -> None:
+    site = forgotten(done(after(running(), DOWN), c.UpdateService(id=1, scale=1)))
+    assert site.placed_on() == []
+    assert (await upgrade(site, {"labels": pinned_to("h1", {})}), site.placed_on()) == (202, [1])
+
+
 def stopped(level: int) -> State:
     """Return a state with a database that has last run at this feature level, and is scaled to 0."""
     state = with_service(replace(OLDER, feature_level=level), scale=1, launch=launch(data_volumes=("db:/data",)))

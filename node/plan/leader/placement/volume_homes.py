@@ -23,7 +23,14 @@ from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import follows_data, left_by, names_host, requested_host
+from node.state.resources.volume_copies import (
+    follows_data,
+    is_follower,
+    left_by,
+    may_lack_records,
+    names_host,
+    requested_host,
+)
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -87,6 +94,15 @@ class SeveralCopies(Filter):
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         return f"with one of several copies of {shorten_name(self.name)}" if host.id in self.hosts else None
+
+
+class ForeignCopy(SeveralCopies):
+    """Excludes the hosts with copies of `name` for a service whose record of its own copy may have been erased."""
+
+    remedy = "compare the copies in `node volume ls`, and pin the service to one with `node compose up --on`"
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        return f"with a copy of {shorten_name(self.name)} that may not be its own" if host.id in self.hosts else None
 
 
 @dataclass(frozen=True)
@@ -205,6 +221,7 @@ class VolumeHomes:
                 known = {name: self._copies.nearest_to_writers(name, homes) for name, homes in known.items()}
         choices = self._first_choices(launches, known, service_id) if spreads else known
         found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
+        found += () if service is None or in_place else self._foreign(service, known)
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
             if vacant and not in_place:
@@ -347,6 +364,20 @@ class VolumeHomes:
                 hosts -= hosts.intersection(*self._copies.hosts_by_user(name).values())
             if hosts:
                 yield SeveralCopies(name, hosts)
+
+    def _foreign(self, service: Service, known: Mapping[str, frozenset[int]]) -> Iterator[Filter]:
+        """Yield a filter for each volume that an unpinned service has used, if a visitor may have erased that record.
+
+        A visitor is any user that does not follow data. `known` has the homes of the service's volumes.
+        """
+        launches = _launches(service)
+        if not may_lack_records(service) or names_host(launches):
+            return
+        used = {name for each in launches for name in local_data(each)}
+        for name in (each for each in known if each in used and not self._own(each, service.id)):
+            users = set[int]().union(*self._copies.users(name).values())
+            if not all(is_follower(self._state, user) for user in users):
+                yield ForeignCopy(name, known[name])
 
     def _is_kept_per_host(self, name: str) -> bool:
         """Whether only global services have a volume, or a service has a copy of it for each replica."""

@@ -69,11 +69,15 @@ def test_service_waits_for_its_own_copy_whoever_has_mounted_that_name(config: La
     assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
 
 
-def test_requested_host_becomes_the_home_at_level_4() -> None:
+def test_service_waits_for_a_pin_if_level_4_has_erased_its_record() -> None:
     state = replace(shop(scale=1, launch=DB), feature_level=4)
     state = done(after(state, DOWN), visitor(DB, 3))
     placement = c.Placement(host_id=3, address=state.hosts[3].subnet.replace("0/24", "9"))  # As a leader of 0.4 does.
-    assert hosts(after(done(state, c.PlaceContainer(id=2, placement=placement, why="")), UP)) == [3, 3]
+    state = after(done(state, c.PlaceContainer(id=2, placement=placement, why="")), UP)
+    assert (state.hosts[1].volumes, hosts(state)) == ((), [3])
+    assert "with a copy of db that may not be its own (h3)" in (state.services[1].message or "")
+    assert hosts(after(replace(state, feature_level=5))) == [3]
+    assert hosts(after(state, c.UpgradeService(id=1, launch=replace(DB, labels=pinned_to("h3", {}))))) == [3, 3]
 
 
 @pytest.mark.parametrize("config", [DB, PG])
