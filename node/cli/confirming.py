@@ -10,11 +10,10 @@ from typing import Any, TypeVar
 
 import click
 
-from node.cli.client import ApiFailure, Json
 from node.cli.errors import CliError
 from node.cli.names import NamedRow, pick
 from node.cli.output import clean
-from node.cli.session import ApiSession
+from node.cli.session import ApiSession, Json
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -80,6 +79,8 @@ def warn_of_anonymous_volumes(session: ApiSession, services: Iterable[Mapping[st
 
 def delete_owner(session: ApiSession, path: str, *, yes: bool) -> Json:
     """Delete the stack, service or container at `path`. If the cluster would forget its data, name that and ask."""
+    from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
+
     try:
         return session.client.delete(path)
     except ApiFailure as failure:
