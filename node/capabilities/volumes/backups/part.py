@@ -120,8 +120,7 @@ class VolumeBackups:
         hosts = self.replica.state.hosts
         host = hosts.get(task.host_id) if outcome.state == "done" else None
         why = why_rescue_fails(task, host, hosts.get(task.dead_host_id)) if host else None
-        advice = "delete those with `docker volume rm`, and only if the host is still lost, rescue it again"
-        return self._report(task, "failed", f"{why}: {advice}") if why else outcome
+        return self._report(task, "failed", why) if why else outcome
 
     def _next_task(self, host_id: int) -> VolumeTask | None:
         """Return the task that has begun, else the oldest restore, else the oldest backup; a check comes last."""
