@@ -11,6 +11,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, ReportVolumeTask
+from node.lists import abbreviate
 from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
@@ -222,7 +223,7 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     if state == "running" and row.is_replacing:
         message = row.message  # An earlier report has come late.
     if state == "done" and (why := why_rescue_fails(row, host, dead, txn.feature_level)):
-        state, message = "failed", why
+        state, message = "failed", why[:MAX_MESSAGE_CHARS]
     elif state == "done" and row.operation == "restore":
         outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
         txn.put(replace(_with_volumes(txn, host, row.volumes), outdated_volumes=outdated))
@@ -250,7 +251,14 @@ def why_rescue_fails(task: VolumeTask, host: Host, dead: Host | None, feature_le
     was_back = dead is not None and feature_level >= 5 and (dead.since or 0) > task.created
     if not task.dead_host_id or (is_down and not was_back):
         return None
-    return f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
+    if feature_level < 5:  # Replicas of all releases must store the same message.
+        return f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
+    unused = f"{host.name} keeps unused copies of {abbreviate([each.title for each in task.volumes], MAX_NAMED)}"
+    if dead is None or dead.removed is not None:
+        advice = "its services may start empty, so restore each with `node volume restore STACK/SERVICE`"
+        return f"the host was removed meanwhile, and {unused}: {advice}"
+    again = f"only if it is lost for good, run `node volume rescue {dead.name} --to {host.name}` again"
+    return f"{dead.name} came back meanwhile, so its data stays in use, and {unused}: {again}"
 
 
 def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:

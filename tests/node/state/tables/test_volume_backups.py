@@ -107,6 +107,19 @@ def test_a_host_that_comes_back_during_its_rescue_keeps_its_data_and_its_place()
     assert not data_on_host(replica.state, 2)
 
 
+@pytest.mark.parametrize(
+    ("event", "advice"),
+    [(c.MarkHostUp(id=1, why=""), "volume rescue h1 --to h2"), (c.RemoveHost(id=1, lose_data=True), "volume restore")],
+)
+def test_an_overtaken_rescue_names_its_copies_and_the_next_step(event: c.SingleCommand, advice: str) -> None:
+    replica = with_database()
+    for command in (c.MarkHostDown(id=1, why=""), rescue(), event):
+        replica.apply(command)
+    report(replica, "done")
+    message = replica.state.volume_tasks[1].message
+    assert ("h2 keeps unused copies of db" in message, advice in message) == (True, True)
+
+
 @pytest.mark.parametrize("pin", [{"labels": pinned_to("h1", {ON_LABEL: "h1"})}, {"requested_host_id": 1}])
 def test_a_rescue_takes_pinned_services_along_also_through_a_rollback(pin: dict[str, Any]) -> None:
     state = settled(with_service(with_database().state, "web", launch=launch(**pin)))
