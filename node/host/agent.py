@@ -75,6 +75,7 @@ from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.rules.privileges import requests_api_key
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
+from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM, lacks_data_rules
 from protocol.ids import NodeId
 
 DEBOUNCE_DELAY = 0.005
@@ -181,12 +182,19 @@ class Agent:
         self._listing_since: float | None = None
         self._is_halted = False
         """Whether the latest round found this host fenced, and no container running or starting."""
+        self._delays_drain = False
+        """Whether the latest round found the reason for LEFTOVER_ALARM."""
 
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
-            "agent", self.run, wakes_on=("own containers",), wake=self.wakeup.set, why_not_halted=self._why_not_halted
+            "agent",
+            self.run,
+            wakes_on=("own containers",),
+            wake=self.wakeup.set,
+            alarms=lambda: (LEFTOVER_ALARM,) if self._delays_drain else (),
+            why_not_halted=self._why_not_halted,
         )
 
     def _why_not_halted(self) -> str | None:
@@ -339,6 +347,7 @@ class Agent:
             nursery.start_soon(self._report, plan.observations)
         if host.may_run_leftovers and host.up and not runs_leftovers(state, containers):
             nursery.start_soon(self._report_no_leftovers)
+        self._delays_drain = lacks_data_rules(state) and host.state == "inactive" and runs_leftovers(state, containers)
         held = self._quiescer.held() if self._quiescer and plan.actions else ()
         self._begin(nursery, (each for each in plan.actions if each.key not in held))
         return _seconds_until_next_round(plan, now) if has_caught_up else CATCH_UP_POLL

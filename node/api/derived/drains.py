@@ -9,7 +9,7 @@ from node.plan.engine_health import is_engine_responsive
 from node.plan.leader.placement.staying import AwaitedJobs, why_awaits_upgrade, why_unit_stays
 from node.state.jobs import has_ended
 from node.state.rules.affinity import is_global
-from node.state.rules.unfinished_upgrade import lacks_data_rules
+from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM, lacks_data_rules
 from node.state.service_states import STEADY_STATES
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
@@ -22,7 +22,7 @@ and the container no longer runs.
 ContainersByService = Mapping[int, Sequence[Container]]
 """The containers of each service, on all hosts, by service id."""
 LEFTOVER_GRACE_MS = 60_000
-"""How long a drain lasts at least after the host's return or deactivation, while hosts cannot report leftovers."""
+"""How long a drain lasts at least after the host's return or deactivation, so that it can raise LEFTOVER_ALARM."""
 
 
 def drain_values(
@@ -64,9 +64,10 @@ def awaited_host_report(state: State, host: Host, now: int) -> str | None:
     `now` is in epoch milliseconds.
     """
     if host.up and lacks_data_rules(state) and 0 <= now - (host.since or 0) < LEFTOVER_GRACE_MS:
-        return "before `node upgrade --finish`, a drain gives it a minute to stop any containers that were replaced"
-    if host.up and host.may_run_leftovers and is_engine_responsive(host):
-        return "it stops containers that were replaced while it was down; if this lasts, see `docker ps` there"
+        return "before `node upgrade --finish`, a drain gives it a minute to report any containers that were replaced"
+    has_leftovers = host.may_run_leftovers or any(each.text == LEFTOVER_ALARM for each in host.alarms)
+    if host.up and has_leftovers and is_engine_responsive(host):
+        return LEFTOVER_ALARM
     is_starting = host.up and host.orchestrator is not None and host.orchestrator.phase == "starting"
     return "its orchestrator is starting" if is_starting else None
 

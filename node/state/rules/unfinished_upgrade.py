@@ -26,6 +26,8 @@ DATA_RULES_LEVEL = 5
 """The feature level from which the state itself enforces the rules for data."""
 FINISH = "upgrade all hosts and run `node upgrade --finish` first"
 """Advice on how to reach DATA_RULES_LEVEL."""
+LEFTOVER_ALARM = "it stops containers that were replaced while it was down; if this lasts, see `docker ps` there"
+"""The alarm by which an inactive host delays its drain, since level 4 lacks the field `Host.may_run_leftovers`."""
 
 
 def lacks_data_rules(state: State) -> bool:

@@ -9,10 +9,12 @@ from node import commands as c
 from node.api.derived.drains import LEFTOVER_GRACE_MS
 from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import Sidekick, State
+from node.model.hosts import HostAlarm
 from node.plan.leader.features import supported_level
 from node.ports import EngineVolume
 from node.state.resources.volumes import MAX_REMEMBERED, START_FIRST_LABEL
 from node.state.rules.affinity import HOST_LABEL, pinned_to
+from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.client import Answer, Client
 from tests.node.api.test_existing_volumes import GLOBAL, IN_FOLDER, LAUNCH, PROJECT, Site
@@ -179,6 +181,15 @@ async def test_drain_waits_for_a_host_that_has_just_returned(level: int, states:
         seen.append((await site.client.get(f"{PROJECT}/hosts/1h2")).body["drain"]["state"])
         site.replica.now += LEFTOVER_GRACE_MS
     assert seen == states
+
+
+async def test_drain_at_level_4_lasts_as_long_as_the_host_reports_leftovers() -> None:
+    site, seen = Site(state=done(OLDER, c.DrainHost(id=2))), list[str]()
+    for alarms in ((HostAlarm(kind="alarm", text=LEFTOVER_ALARM),), ()):
+        site.replica.apply(c.ReportAlarms(node=node_id(2), alarms=alarms))
+        site.replica.now += 10 * LEFTOVER_GRACE_MS
+        seen.append((await site.client.get(f"{PROJECT}/hosts/1h2")).body["drain"]["state"])
+    assert seen == ["draining", "drained"]
 
 
 @pytest.mark.parametrize("was_replaced", [False, True])
