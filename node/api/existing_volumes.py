@@ -77,6 +77,8 @@ class _Unit(NamedTuple):
     has_had_containers: bool = False
     unrecorded: Set[str] = frozenset()
     """The `unrecorded_data` of a service that is resumed."""
+    service_id: int = 0
+    """The id of that service."""
 
     @property
     def is_service(self) -> bool:
@@ -109,8 +111,8 @@ class _Wanted(NamedTuple):
     """One unit that mounts the data: the one with the highest of the `_Unit.priorities`."""
     fixed: dict[str, list[_Unit]]
     """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
-    unrecorded: set[str]
-    """The `_Unit.unrecorded` data of all units."""
+    unrecorded: dict[str, int]
+    """The `_Unit.unrecorded` data of all units, each with the id of one service that has it."""
 
 
 class _Copy(NamedTuple):
@@ -143,8 +145,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
         names = _without_judged(unit, names) if is_older else names
-        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, set()))
-        unrecorded.update(unit.unrecorded)
+        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, {}))
+        unrecorded.update(dict.fromkeys(unit.unrecorded, unit.service_id))
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
         for name, priority in unit.priorities(names).items():
@@ -160,7 +162,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
                 name=name,
                 host_ids=tuple(sorted(found)),
                 for_global_service=data.units[name].is_global,
-                is_chosen=name in data.unrecorded,
+                service_id=data.unrecorded.get(name, 0),
             )
             await call.node.replica.submit(record)
 
@@ -335,7 +337,7 @@ def _resumed_units(call: Call, command: c.AnyCommand) -> Iterator[_Unit | None]:
         names = unrecorded_data(call.state, service, records.of_environment(call.state, service.environment_id))
         config = upgraded(service, upgrades[service.id]) if service.id in upgrades else service
         unit = _unit_of(call.state.stacks[service.stack_id], service.name, config)
-        yield unit._replace(unrecorded=names) if names and unit.follows_data else None
+        yield unit._replace(unrecorded=names, service_id=service.id) if names and unit.follows_data else None
 
 
 async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:
@@ -343,7 +345,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     units, fixed, unrecorded = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
-    confirmed -= unrecorded
+    confirmed -= unrecorded.keys()
     if lacks_data_rules(call.state):
         confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()

@@ -428,24 +428,32 @@ def test_late_writes_survive_before_the_upgrade_is_finished(previous: InstallDir
         assert installed.level() == FEATURE_LEVEL - 1
 
 
+def _forget_database(installed: Installed) -> tuple[Database, str, str]:
+    """Have Corral 0.4 forget a stopped database's volume: a container with that volume's name requests another host.
+
+    Returns the database, its host and that other host.
+    """
+    lab, database = installed.cluster.lab, Database(installed.cluster, "older")
+    lab.load("postgres", *HOSTS)
+    offer_libraries(installed)
+    project = {"services": {"db": SERVER}, "volumes": {"data": {}}}
+    lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps(project))
+    compose = [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml"]
+    lab.exec("h1", [*compose, "up", "-d"], timeout=PATIENCE)
+    database.wait_ready(home := database.home())
+    database.sql(home, "CREATE TABLE rows AS SELECT 7 AS n")
+    lab.exec("h1", [*compose, "scale", "db=0"], timeout=PATIENCE)
+    other = next(each for each in HOSTS if each != home)
+    visitor = ("visitor", "nginx:1.8-alpine", "--host", other, "-v", "older_data:/data")
+    lab.exec("h1", [CORRAL, "container", "create", *visitor], timeout=PATIENCE)
+    lab.exec("h1", [CORRAL, "container", "rm", "visitor", "--yes"], timeout=PATIENCE)
+    return database, home, other
+
+
 @pytest.mark.tier(4)
 def test_database_finds_the_copy_that_the_previous_release_forgot(previous: InstallDir, tmp_path: Path) -> None:
-    """Corral 0.4 forgets a stopped database's volume when a container with that volume's name requests another host."""
     with _running(previous, tmp_path) as installed:
-        lab, database = installed.cluster.lab, Database(installed.cluster, "older")
-        lab.load("postgres", *HOSTS)
-        offer_libraries(installed)
-        project = {"services": {"db": SERVER}, "volumes": {"data": {}}}
-        lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps(project))
-        compose = [CORRAL, "compose", "-p", "older", "-f", "/run/older.yaml"]
-        lab.exec("h1", [*compose, "up", "-d"], timeout=PATIENCE)
-        database.wait_ready(home := database.home())
-        database.sql(home, "CREATE TABLE rows AS SELECT 7 AS n")
-        lab.exec("h1", [*compose, "scale", "db=0"], timeout=PATIENCE)
-        other = next(each for each in HOSTS if each != home)
-        visitor = ("visitor", "nginx:1.8-alpine", "--host", other, "-v", "older_data:/data")
-        lab.exec("h1", [CORRAL, "container", "create", *visitor], timeout=PATIENCE)
-        lab.exec("h1", [CORRAL, "container", "rm", "visitor", "--yes"], timeout=PATIENCE)
+        lab, (database, home, _) = installed.cluster.lab, _forget_database(installed)
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
 
         refusal = f"older_data has data on {home}"
@@ -458,3 +466,22 @@ def test_database_finds_the_copy_that_the_previous_release_forgot(previous: Inst
         database.compose(f"up -d --on {home}", db=SERVER | {"scale": 1}).check_returncode()
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"
+
+
+@pytest.mark.tier(4)
+def test_database_without_any_recorded_copy_does_not_start_empty(previous: InstallDir, tmp_path: Path) -> None:
+    with _running(previous, tmp_path) as installed:
+        lab, (database, home, other) = installed.cluster.lab, _forget_database(installed)
+        lab.exec("h1", [CORRAL, "volume", "rm", f"{other}:older_data", "--yes"], timeout=PATIENCE)
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+
+        removal = lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False)
+        assert "older_data (older/db, if it has run there)" in removal.stderr
+        assert f"older_data exists on {home}" in database.compose("scale db=1", db=SERVER).stderr
+        installed.upgrade("h1", "--finish").check_returncode()
+        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
+        assert "the record of its host was lost" in installed.cluster.node("h1", "problems", "--json", check=False)
+        database.compose("scale db=1", db=SERVER).check_returncode()
+        database.wait_ready(home)
+        assert database.sql(home, "SELECT n FROM rows") == "7"
+        assert "untracked-data" not in installed.cluster.node("h1", "problems", "--json", check=False)

@@ -1759,10 +1759,10 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
-        "service from level 4 takes a visitor's copy",
+        "service from level 4 starts without a record of its data",
         "node.plan.leader.placement.volume_homes",
-        "yield ForeignCopy(name, known[name])",
-        "yield from ()",
+        "if names and service.id not in self._lost_with_hosts",
+        "if False",
         ("services",),
     ),
     Bug(

@@ -10,7 +10,8 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from node.model import Container, Host, LaunchConfig, Service, SlotVolume, State
+from node.model import Container, Host, LaunchConfig, LaunchVersion, Service, SlotVolume, State
+from node.state.launch_history import versions_of
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.slot_volumes import inherits_volume, may_leave_data
 from node.state.resources.volumes import (
@@ -118,19 +119,41 @@ def may_lack_records(service: Service) -> bool:
 
 
 def unrecorded_data(state: State, service: Service, records: Iterable[HostRecords]) -> set[str]:
-    """Return the volumes and folders that no host records as a service's own, for a service without containers.
+    """Return the volumes and folders that a service without containers has used, but that no host records as its own.
 
     The result is empty unless the service `may_lack_records`.
     """
-    launches, shared = launches_of(service.launch, service.sidekicks), shared_folders(state.settings)
-    names = {name for each in launches for name in local_data(each) if not is_within(name, shared)}
-    return names.difference(own_copies(service, names, (), records)) if may_lack_records(service) else set()
+    if not may_lack_records(service):
+        return set()
+    shared = shared_folders(state.settings)
+    names = {name for name in _data_of(service) if not is_within(name, shared)}
+    names.difference_update(own_copies(service, names, (), records) if names else ())
+    versions = versions_of(service) if names else ()
+    if versions and len(versions) == versions[-1].number:  # Otherwise a version that has run may be forgotten.
+        names.intersection_update(name for each in versions if not each.never_ran for name in _data_of(each))
+    return names
 
 
-def is_follower(state: State, service_id: int) -> bool:
-    """Whether an id is that of an existing service that `follows_data`."""
-    row = state.services.get(service_id)
-    return row is not None and row.removed is None and follows_data(launches_of(row.launch, row.sidekicks))
+def _data_of(version: Service | LaunchVersion) -> list[str]:
+    return [name for each in launches_of(version.launch, version.sidekicks) for name in local_data(each)]
+
+
+def unlocated_data(state: State, service: Service, records: Sequence[HostRecords]) -> list[str]:
+    """Return the `unrecorded_data` that could be on any host, sorted.
+
+    Feature level 4 records only the last user of a copy. So data counts as located if it has records, and all of them
+    name services that follow it to its host.
+    """
+
+    def is_located(name: str) -> bool:
+        users = [state.services.get(user) for each in records for user in each.users(name)]
+        return bool(users) and all(row is not None and _is_follower(row) for row in users)
+
+    return sorted(name for name in unrecorded_data(state, service, records) if not is_located(name))
+
+
+def _is_follower(service: Service) -> bool:
+    return service.removed is None and follows_data(launches_of(service.launch, service.sidekicks))
 
 
 def is_separate_copy(state: State, users: Iterable[int]) -> bool:

@@ -13,20 +13,13 @@ from node.model import Container, Host, LaunchConfig, Service, State
 from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
-from node.state.resources.volume_copies import (
-    RecordIndex,
-    is_follower,
-    may_lack_records,
-    requested_host,
-    unrecorded_data,
-)
+from node.state.resources.volume_copies import RecordIndex, may_lack_records, requested_host, unlocated_data
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
     MOVE_LABEL,
     anonymous_data,
     is_system_path,
-    local_data,
     may_lose_data,
     overlap,
     service_exists,
@@ -137,22 +130,20 @@ def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse
 def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]]:
     """Return the data that a host may have although its records do not list it. Yields to let other tasks run.
 
-    That is untracked data, and the `unrecorded_data` of stopped services if its record was probably erased: a copy of
-    it has a user that does not follow data.
+    That is untracked data, and the `unlocated_data` of services without containers.
     """
     found = yield from find_untracked_data(state)
-    index, running, copied = RecordIndex(), set[int | None](), set[str]()
-    for number, row in enumerate((each for each in state.containers.values() if each.removed is None), 1):
-        running.add(row.service_id)
-        copied.update(local_data(row.launch) if row.launch.requested_host_id else ())
+    suspects = {each.id: each for each in state.services.values() if may_lack_records(each)}
+    for number, row in enumerate(state.containers.values() if suspects else (), 1):
+        if row.removed is None:
+            suspects.pop(row.service_id or 0, None)
         if number % ROWS_PER_STEP == 0:
             yield
-    for service in (each for each in state.services.values() if each.id not in running and may_lack_records(each)):
-        records = index.of_environment(state, service.environment_id)
+    index = RecordIndex()
+    for service in suspects.values():
         host_id = requested_host(launches_of(service.launch, service.sidekicks))
-        for name in sorted(unrecorded_data(state, service, records)):
-            if name in copied or any(not is_follower(state, user) for each in records for user in each.users(name)):
-                found.append(UntrackedUse(service, UntrackedData(name, _RESUME, holds_level=False), host_id))
+        for name in unlocated_data(state, service, index.of_environment(state, service.environment_id)):
+            found.append(UntrackedUse(service, UntrackedData(name, _RESUME, holds_level=False), host_id))
         yield
     return found
 

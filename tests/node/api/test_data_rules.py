@@ -18,7 +18,7 @@ from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.client import Answer, Client
 from tests.node.api.test_existing_volumes import GLOBAL, IN_FOLDER, LAUNCH, PROJECT, Site
-from tests.node.plan.leader.placement.test_volume_homes import after
+from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after
 from tests.node.plan.leader.test_features import heard
 from tests.node.state.tables.test_volume_backups import report, with_database
 
@@ -79,11 +79,17 @@ async def test_label_of_a_sidekick_lets_no_two_writers_overlap(level: int) -> No
         assert begun.start_first == bool(own)
 
 
-def forgotten(state: State, level: int = 5, owner: int = 0) -> Site:
-    """h1 and h2 have the volume `db`, and the state has a record only of h2's copy, as after a visitor under 0.4."""
-    hosts = {1: replace(state.hosts[1], volumes=()), 2: replace(state.hosts[2], volumes=(("db", owner),))}
-    site = Site(state=replace(state, feature_level=level, hosts=state.hosts | hosts))
-    for number in (1, 2):
+def forgotten(state: State, level: int = 5, owner: int | None = 0) -> Site:
+    """h1 and h2 have the volume `db`, and the state has a record only of h2's copy, as after a visitor under 0.4.
+
+    Without an `owner`, h2's copy has been removed.
+    """
+    records = () if owner is None else (("db", owner),)
+    hosts = {1: replace(state.hosts[1], volumes=()), 2: replace(state.hosts[2], volumes=records)}
+    site = Site(state=replace(state, hosts=state.hosts | hosts))
+    if level > state.feature_level:
+        site.replica.apply(c.RaiseFeatureLevel(level=level, hosts=tuple(state.hosts)))
+    for number in (1, 2) if records else (1,):
         site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True)
     return site
 
@@ -123,6 +129,22 @@ async def test_waiting_service_returns_to_a_forgotten_copy_when_it_is_pinned_the
     assert (await upgrade(site, {"labels": pinned_to("h1", {})}), site.placed_on()) == (202, [1])
 
 
+async def test_search_brings_a_waiting_service_to_the_only_copy() -> None:
+    state = done(after(running(), CLOSE, DOWN), c.UpdateService(id=1, scale=1))
+    site = forgotten(state, owner=None)
+    assert site.placed_on() == []
+    assert ((await scale_up(site)).status, site.placed_on()) == (200, [])
+    site.replica.apply(OPEN)
+    assert site.placed_on() == [1]
+
+
+async def test_search_finds_each_copy_of_a_service_with_data_per_host() -> None:
+    site = forgotten(after(running(labels=PER_HOST), DOWN), owner=None)
+    site.engines[node_id(3)].named_volumes["db"] = EngineVolume("db", True)
+    await site.client.put(f"{PROJECT}/services/1s1", {"scale": 2})
+    assert site.placed_on() == [1, 3]
+
+
 def stopped(level: int) -> State:
     """Return a state with a database that has last run at this feature level, and is scaled to 0."""
     state = with_service(replace(OLDER, feature_level=level), scale=1, launch=launch(data_volumes=("db:/data",)))
@@ -142,8 +164,8 @@ async def test_service_that_has_run_at_level_5_adopts_no_stale_copy() -> None:
     assert not any(host.volumes for host in site.replica.state.hosts.values())
 
 
-@pytest.mark.parametrize(("level", "owner", "is_named"), [(4, 0, True), (4, 1, False), (5, 0, False)])
-async def test_host_with_a_forgotten_copy_is_not_removed_unasked(level: int, owner: int, is_named: bool) -> None:
+@pytest.mark.parametrize(("level", "owner", "is_named"), [(4, 0, True), (4, None, True), (4, 1, False), (5, 0, False)])
+async def test_host_with_a_forgotten_copy_is_not_removed_unasked(level: int, owner: int | None, is_named: bool) -> None:
     site = forgotten(stopped(level), owner=owner)
     site.replica.apply(c.SetHostState(id=1, state="inactive"))
     assert any(problems_of_untracked_data(site.replica.state)) == is_named

@@ -25,11 +25,11 @@ from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_copies import (
     follows_data,
-    is_follower,
     left_by,
     may_lack_records,
     names_host,
     requested_host,
+    unlocated_data,
 )
 from node.state.resources.volumes import (
     SHARED_SETTING,
@@ -96,13 +96,18 @@ class SeveralCopies(Filter):
         return f"with one of several copies of {shorten_name(self.name)}" if host.id in self.hosts else None
 
 
-class ForeignCopy(SeveralCopies):
-    """Excludes the hosts with copies of `name` for a service whose record of its own copy may have been erased."""
+@dataclass(frozen=True)
+class UnknownHome(Filter):
+    """Excludes all hosts, since feature level 4 may have erased the record of where a service has its data `name`."""
 
-    remedy = "compare the copies in `node volume ls`, and pin the service to one with `node compose up --on`"
+    remedy = (
+        "set its scale again, which searches all hosts for that data; or see `node volume ls`, and choose the host"
+        " with `node compose up --on`"
+    )
+    name: str
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"with a copy of {shorten_name(self.name)} that may not be its own" if host.id in self.hosts else None
+        return f"not known to have its copy of {shorten_name(self.name)}"
 
 
 @dataclass(frozen=True)
@@ -221,7 +226,6 @@ class VolumeHomes:
                 known = {name: self._copies.nearest_to_writers(name, homes) for name, homes in known.items()}
         choices = self._first_choices(launches, known, service_id) if spreads else known
         found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
-        found += () if service is None or in_place else self._foreign(service, known)
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
             if vacant and not in_place:
@@ -248,6 +252,18 @@ class VolumeHomes:
         new = set(without_mended_data(self._state.services.get(service_id or 0), names))
         found = find_endangered_copy(self._state, self._allocations, self._environment_id, host_id, new)
         return () if found is None else (KeepsOtherCopy(*found),)
+
+    def without_unknown_homes(self, service_id: int | None) -> tuple[Filter, ...]:
+        """Return the filter that holds back a service without containers until its `unlocated_data` is found.
+
+        A pin is the user's word on where that data is, and so is the removal of the service's host.
+        """
+        service = self._state.services.get(service_id or 0)
+        if service is None or not may_lack_records(service) or names_host(_launches(service)):
+            return ()
+        is_idle = not self._allocations.by_service.get(service.id)
+        names = unlocated_data(self._state, service, self._copies.records) if is_idle else []
+        return (UnknownHome(names[0]),) if names and service.id not in self._lost_with_hosts else ()
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.
@@ -365,20 +381,6 @@ class VolumeHomes:
             if hosts:
                 yield SeveralCopies(name, hosts)
 
-    def _foreign(self, service: Service, known: Mapping[str, frozenset[int]]) -> Iterator[Filter]:
-        """Yield a filter for each volume that an unpinned service has used, if a visitor may have erased that record.
-
-        A visitor is any user that does not follow data. `known` has the homes of the service's volumes.
-        """
-        launches = _launches(service)
-        if not may_lack_records(service) or names_host(launches):
-            return
-        used = {name for each in launches for name in local_data(each)}
-        for name in (each for each in known if each in used and not self._own(each, service.id)):
-            users = set[int]().union(*self._copies.users(name).values())
-            if not all(is_follower(self._state, user) for user in users):
-                yield ForeignCopy(name, known[name])
-
     def _is_kept_per_host(self, name: str) -> bool:
         """Whether only global services have a volume, or a service has a copy of it for each replica."""
         followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
@@ -418,6 +420,12 @@ class VolumeHomes:
     def _hosts(self) -> list[Host]:
         hosts = self._state.hosts.values()
         return [host for host in hosts if host.environment_id == self._environment_id and host.removed is None]
+
+    @cached_property
+    def _lost_with_hosts(self) -> set[int | None]:
+        """The ids of the services that had a container on a removed host, whose data a user has given up."""
+        removed = {host.id for host in self._state.hosts.values() if host.removed is not None}
+        return {row.service_id for row in self._state.containers.values() if row.host_id in removed}
 
     @cached_property
     def _held(self) -> set[str]:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import LaunchConfig, State
 from node.state import apply
+from node.state.launch_history import MAX_VERSIONS
 from node.state.protection import is_harmless
 from node.state.resources.migration_groups import after_move, migration_groups_on
 from node.state.resources.volumes import data_on_host
@@ -30,6 +31,7 @@ from tests.node.plan.leader.services.test_moving import without_h1
 
 GLOBAL = {GLOBAL_LABEL: "true"}
 DOWN, UP = c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=1)
+RAISE = c.RaiseFeatureLevel(level=5, hosts=(1, 2, 3))
 ON_LABEL = GLOBAL | {HOST_LABEL: "db=yes"}
 
 
@@ -75,9 +77,57 @@ def test_service_waits_for_a_pin_if_level_4_has_erased_its_record() -> None:
     placement = c.Placement(host_id=3, address=state.hosts[3].subnet.replace("0/24", "9"))  # As a leader of 0.4 does.
     state = after(done(state, c.PlaceContainer(id=2, placement=placement, why="")), UP)
     assert (state.hosts[1].volumes, hosts(state)) == ((), [3])
-    assert "with a copy of db that may not be its own (h3)" in (state.services[1].message or "")
-    assert hosts(after(replace(state, feature_level=5))) == [3]
+    assert "not known to have its copy of db" in (state.services[1].message or "")
+    assert hosts(after(state, RAISE)) == [3]
     assert hosts(after(state, c.UpgradeService(id=1, launch=replace(DB, labels=pinned_to("h3", {}))))) == [3, 3]
+
+
+@pytest.mark.parametrize("finish", [(), (RAISE,)])
+@pytest.mark.parametrize("mount", ["db:/data", "/srv/db:/data"])
+def test_service_without_any_recorded_copy_does_not_start_empty(finish: tuple[c.SingleCommand], mount: str) -> None:
+    state = after(replace(shop(scale=1, launch=launch(data_volumes=(mount,))), feature_level=4), DOWN)
+    erase = c.ForgetVolume(host_id=1, name=mount.partition(":")[0])
+    assert hosts(after(state, erase, *finish, UP)) == []
+
+
+def test_data_that_no_version_has_used_is_not_awaited() -> None:
+    older = replace(shop(scale=0, launch=DB), feature_level=4)
+    failed = replace(older, services={1: replace(older.services[1], create_index=1)})
+    assert hosts(after(failed, UP)) == [1], "its only container did not start"
+    stateless = after(replace(shop(scale=1), feature_level=4), DOWN)
+    assert hosts(after(stateless, c.UpgradeService(id=1, launch=DB), c.FinishUpgrade(id=1), UP)) == [1]
+
+
+@pytest.mark.parametrize("upgrades", [1, MAX_VERSIONS + 1])
+def test_data_of_an_earlier_version_is_awaited_even_if_the_history_lacks_that_version(upgrades: int) -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"))
+    for number in range(upgrades):
+        state = after(state, c.UpgradeService(id=1, launch=replace(DB, command=(str(number),))), c.FinishUpgrade(id=1))
+    assert hosts(after(state, UP)) == []
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [
+        (DOWN, c.ForgetVolume(host_id=1, name="db"), c.DeactivateService(id=1)),
+        (c.DeactivateService(id=1), CLOSE, c.RemoveHost(id=1, lose_data=True)),
+    ],
+)
+def test_data_that_a_user_gives_up_at_level_5_is_not_awaited(loss: tuple[c.SingleCommand, ...]) -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), RAISE, *loss)
+    assert len(hosts(after(replace(state, containers={}), UP, c.ActivateService(id=1)))) == 1
+
+
+@pytest.mark.parametrize("finish", [(), (RAISE,)])
+def test_record_of_another_follower_tells_where_a_shared_volume_is(finish: tuple[c.SingleCommand]) -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN)
+    state = after(with_service(state, "other", scale=1, launch=DB), c.UpdateService(id=2, scale=0))
+    assert (state.hosts[1].volumes, hosts(after(state, *finish, UP))) == ((("db", 2),), [1])
+
+
+def test_service_starts_empty_at_level_4_once_its_host_is_given_up() -> None:
+    state = replace(shop(scale=1, launch=DB), feature_level=4)
+    assert hosts(after(state, CLOSE, c.RemoveHost(id=1, lose_data=True))) == [2]
 
 
 @pytest.mark.parametrize("config", [DB, PG])
