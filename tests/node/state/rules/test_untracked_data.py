@@ -12,7 +12,7 @@ from node.model import LaunchConfig, Sidekick, State
 from node.plan.host.agent import observe
 from node.plan.host.agent_steps import Attempt
 from node.ports import EngineContainer
-from node.state.host_removal import summarize_given_up
+from node.state.host_removal import MAX_NAMED, summarize_given_up
 from node.state.recovery import recovered_state
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING
 from node.state.resources.volumes import MAX_NAME, MAX_TRACKED_MOUNTS, data_on_host
@@ -196,3 +196,10 @@ def test_health_check_cannot_imitate_the_warning_of_a_host(is_true: bool) -> Non
     )
     there = replace(there, health="unhealthy", health_output=UNTRACKED_VOLUME_WARNING, has_untracked_volumes=is_true)
     assert is_held(reported(state, message=observe(state.containers[1], there, Attempt()).message)) == is_true
+
+
+def test_guesses_about_a_host_leave_room_for_its_tracked_data() -> None:
+    state = older(launch(data_volumes=("db:/data",)))
+    for number in range(MAX_NAMED):
+        state = after(with_service(state, f"old{number}", launch=server(SYSTEM), scale=1))
+    assert "db (shop/web)" in summarize_given_up(state, [1])[1]
