@@ -162,7 +162,7 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record that the named volume or folder `name` exists on these hosts, so that its containers are placed there.
 
-    Nothing changes if the environment already has a home for the volume, unless there is a `service_id`.
+    Nothing changes if the environment already has a home for the volume, unless the copies are `is_chosen`.
     """
 
     SUBMITTED_BY = "user"
@@ -172,8 +172,8 @@ class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_field
     host_ids: tuple[int, ...]
     for_global_service: bool = False
     """Whether to record the copies like those that a global service has left, which attract other services last."""
-    service_id: int = 0
-    """The service whose lost records these replace, if any."""
+    is_chosen: bool = False
+    """Whether a user has chosen these copies for a service whose own records were lost."""
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -255,7 +255,9 @@ def why_rescue_fails(task: VolumeTask, host: Host, dead: Host | None, feature_le
         return f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
     unused = f"{host.name} keeps unused copies of {abbreviate([each.title for each in task.volumes], MAX_NAMED)}"
     if dead is None or dead.removed is not None:
-        advice = "its services may start empty, so restore each with `node volume restore STACK/SERVICE`"
+        advice = (
+            "its services may start empty, so see `node volume ls`, and run `node volume restore VOLUME --host HOST`"
+        )
         return f"the host was removed meanwhile, and {unused}: {advice}"
     again = f"only if it is lost for good, run `node volume rescue {dead.name} --to {host.name}` again"
     return f"{dead.name} came back meanwhile, so its data stays in use, and {unused}: {again}"
