@@ -111,8 +111,8 @@ class _Wanted(NamedTuple):
     """One unit that mounts the data: the one with the highest of the `_Unit.priorities`."""
     fixed: dict[str, list[_Unit]]
     """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
-    unrecorded: dict[str, int]
-    """The `_Unit.unrecorded` data of all units, each with the id of one service that has it."""
+    unrecorded: set[str]
+    """The `_Unit.unrecorded` data of all units."""
 
 
 class _Copy(NamedTuple):
@@ -145,8 +145,8 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
         names = _without_judged(unit, names) if is_older else names
-        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, {}))
-        unrecorded.update(dict.fromkeys(unit.unrecorded, unit.service_id))
+        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, set()))
+        unrecorded.update(unit.unrecorded)
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
         for name, priority in unit.priorities(names).items():
@@ -154,17 +154,35 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
                 units[name], highest[unit.environment_id, name] = unit, priority
     for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
         homes = await _find_homes(call, environment_id, data, is_privileged=is_privileged)
-        async for name, found in with_checkpoints(homes.items()):
-            if is_older:
+        if is_older:
+            async for name, found in with_checkpoints(homes.items()):
                 await _check_is_confined(call, name, data.units[name], found)
-                continue
-            record = c.RecordVolumeHomes(
-                name=name,
-                host_ids=tuple(sorted(found)),
-                for_global_service=data.units[name].is_global,
-                service_id=data.unrecorded.get(name, 0),
-            )
-            await call.node.replica.submit(record)
+        else:
+            await _record(call, data, homes, [each for each in checked if each.environment_id == environment_id])
+
+
+async def _record(call: Call, wanted: _Wanted, homes: Mapping[str, Set[int]], units: Sequence[_Unit]) -> None:
+    """Record the `homes` that a search has found in the environment of `units`, and release those that were waiting.
+
+    A resumed unit goes on waiting if some of its data has several known copies, or not all hosts were asked for it.
+    """
+    known = await _known_copies(call, units[0].environment_id) if wanted.unrecorded else {}
+
+    def is_settled(name: str) -> bool:
+        asked_all = name in wanted.units and not names_host(wanted.units[name].launches)
+        return asked_all and (name in homes or len(known.get(name, ())) <= 1)
+
+    async for name, found in with_checkpoints(homes.items()):
+        record = c.RecordVolumeHomes(
+            name=name,
+            host_ids=tuple(sorted(found)),
+            for_global_service=wanted.units[name].is_global,
+            is_chosen=name in wanted.unrecorded,
+        )
+        await call.node.replica.submit(record)
+    async for unit in with_checkpoints(units):
+        if unit.unrecorded and all(map(is_settled, unit.unrecorded)):
+            await call.node.replica.submit(c.MarkRecordsComplete(service_id=unit.service_id))
 
 
 def _without_judged(unit: _Unit, names: list[str]) -> list[str]:
@@ -345,7 +363,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     units, fixed, unrecorded = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
-    confirmed -= unrecorded.keys()
+    confirmed -= unrecorded
     if lacks_data_rules(call.state):
         confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()

@@ -176,6 +176,15 @@ class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_field
     """Whether a user has chosen these copies for a service whose own records were lost."""
 
 
+class MarkRecordsComplete(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Set `has_complete_records` of a service, after a search of all hosts has left no doubt about its data."""
+
+    SUBMITTED_BY = "user"
+    SINCE = 5
+
+    service_id: int
+
+
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove the volume or bind-mounted folder `name` from the data that the cluster records for a host.
 

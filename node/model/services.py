@@ -174,7 +174,10 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     never_ran: bool = False
     """Whether no container of the current launch version has started yet; False in rows of older Corral releases."""
     has_complete_records: Annotated[bool, Since(5)] = False
-    """Whether the service has got or lost a container at feature level 5, from which no record of data is erased."""
+    """Whether the hosts' records list all data of the service. Feature level 4 could erase such records.
+
+    This is set when the service gets or loses a container at level 5, loses a host, or has had its data searched for.
+    """
     launch_history: tuple[LaunchVersion, ...] = ()
     """Earlier launch versions, the most recently replaced last; node.state.launch_history limits their number."""
     skip_dependencies: tuple[str, ...] = ()

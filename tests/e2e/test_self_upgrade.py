@@ -480,7 +480,7 @@ def test_database_without_any_recorded_copy_does_not_start_empty(previous: Insta
         assert f"older_data exists on {home}" in database.compose("scale db=1", db=SERVER).stderr
         installed.upgrade("h1", "--finish").check_returncode()
         eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
-        assert "the record of its host was lost" in installed.cluster.node("h1", "problems", "--json", check=False)
+        assert "no record of its host" in installed.cluster.node("h1", "problems", "--json", check=False)
         database.compose("scale db=1", db=SERVER).check_returncode()
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"

@@ -1761,7 +1761,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "service from level 4 starts without a record of its data",
         "node.plan.leader.placement.volume_homes",
-        "if names and service.id not in self._lost_with_hosts",
+        "if not self._is_followed(each)",
         "if False",
         ("services",),
     ),

@@ -138,22 +138,10 @@ def _data_of(version: Service | LaunchVersion) -> list[str]:
     return [name for each in launches_of(version.launch, version.sidekicks) for name in local_data(each)]
 
 
-def unlocated_data(state: State, service: Service, records: Sequence[HostRecords]) -> list[str]:
-    """Return the `unrecorded_data` that could be on any host, sorted.
-
-    Feature level 4 records only the last user of a copy. So data counts as located if it has records, and all of them
-    name services that follow it to its host.
-    """
-
-    def is_located(name: str) -> bool:
-        users = [state.services.get(user) for each in records for user in each.users(name)]
-        return bool(users) and all(row is not None and _is_follower(row) for row in users)
-
-    return sorted(name for name in unrecorded_data(state, service, records) if not is_located(name))
-
-
-def _is_follower(service: Service) -> bool:
-    return service.removed is None and follows_data(launches_of(service.launch, service.sidekicks))
+def is_follower(state: State, service_id: int) -> bool:
+    """Whether an id is that of an existing service that `follows_data`."""
+    row = state.services.get(service_id)
+    return row is not None and row.removed is None and follows_data(launches_of(row.launch, row.sidekicks))
 
 
 def is_separate_copy(state: State, users: Iterable[int]) -> bool:

@@ -13,7 +13,7 @@ from node.model import Container, Host, LaunchConfig, Service, State
 from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
-from node.state.resources.volume_copies import RecordIndex, may_lack_records, requested_host, unlocated_data
+from node.state.resources.volume_copies import RecordIndex, may_lack_records, requested_host, unrecorded_data
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -77,7 +77,7 @@ _ANONYMOUS = UntrackedData(
     f"any anonymous volumes after the first {MAX_ANONYMOUS}",
     f"copy their files to named volumes, and mount those until fewer than {MAX_ANONYMOUS} anonymous ones remain",
 )
-_RESUME = "the record of its host was lost, so start the service, which searches all hosts"
+_RESUME = "release 0.4 has kept no record of its host, so start the service, which searches all hosts"
 
 
 def untracked_in(launches: Iterable[LaunchConfig]) -> UntrackedData | None:
@@ -130,7 +130,7 @@ def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse
 def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]]:
     """Return the data that a host may have although its records do not list it. Yields to let other tasks run.
 
-    That is untracked data, and the `unlocated_data` of services without containers.
+    That is untracked data, and the `unrecorded_data` of services without containers.
     """
     found = yield from find_untracked_data(state)
     suspects = {each.id: each for each in state.services.values() if may_lack_records(each)}
@@ -142,7 +142,7 @@ def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]
     index = RecordIndex()
     for service in suspects.values():
         host_id = requested_host(launches_of(service.launch, service.sidekicks))
-        for name in unlocated_data(state, service, index.of_environment(state, service.environment_id)):
+        for name in sorted(unrecorded_data(state, service, index.of_environment(state, service.environment_id))):
             found.append(UntrackedUse(service, UntrackedData(name, _RESUME, holds_level=False), host_id))
         yield
     return found

@@ -75,7 +75,7 @@ from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
 from node.state.tables.health import container_health, readiness_ports, with_healthy_run
-from node.state.tables.hosts import host_by_node, mark_records_complete
+from node.state.tables.hosts import host_by_node, trust_records
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
@@ -604,7 +604,7 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     """Record on its host the volumes that a removed container leaves behind."""
     if row.removed is None or row.host_id is None:
         return
-    mark_records_complete(txn, row)
+    trust_records(txn, row.service_id or 0)
     if names := local_data(row.launch):
         host = txn.table(Host)[row.host_id]
         if txn.feature_level >= 5:

@@ -13,6 +13,7 @@ from node.commands import (
     ForgetVolume,
     MarkHostDown,
     MarkHostUp,
+    MarkRecordsComplete,
     NoteOnsets,
     RaiseFeatureLevel,
     RecordVolumeHomes,
@@ -358,8 +359,8 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
         if container.host_id == row.id and container.removed is None:
             message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
-            if container.id in with_data:
-                mark_records_complete(txn, container)
+    for service_id in sorted({each for data in lost for each in data.service_ids}):
+        trust_records(txn, service_id)
     remove_system_services(txn, row.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
@@ -372,11 +373,17 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     return Done("host", row.id)
 
 
-def mark_records_complete(txn: Txn, row: Container) -> None:
-    """Set `has_complete_records` for the service of a removed container, from feature level 5."""
-    service = txn.table(Service).get(row.service_id or 0)
+def trust_records(txn: Txn, service_id: int) -> None:
+    """Set `has_complete_records` of a service, if that exists and the feature level is at least 5."""
+    service = txn.table(Service).get(service_id)
     if txn.feature_level >= 5 and service is not None and not service.has_complete_records:
         txn.put(msgspec.structs.replace(service, has_complete_records=True))
+
+
+@handles(MarkRecordsComplete)
+def mark_records_complete(txn: Txn, command: MarkRecordsComplete) -> Done:
+    trust_records(txn, command.service_id)
+    return Done("service", command.service_id)
 
 
 def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str]:
@@ -390,20 +397,20 @@ def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str
 def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
     """Record in `Host.volumes` that these hosts have a volume or folder that was created outside the cluster.
 
-    Does nothing if the cluster already knows where the volume is, unless these replace a service's lost records.
-    Outdated and incomplete copies are skipped.
+    Does nothing if the cluster already knows where the volume is, unless a user has chosen these copies. Outdated and
+    incomplete copies are skipped.
     """
     name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
     if not 0 < len(name) <= MAX_NAME or len({row.environment_id for row in rows}) != 1:
         raise RefusedError("InvalidOption", "expected a volume or folder, and hosts of one environment")
     has_home = volumes_with_home(txn, rows[0].environment_id, {name})
     for row in rows:
-        is_new = not has_home or (command.service_id and name not in dict(row.volumes))
+        is_new = not has_home or (command.is_chosen and name not in dict(row.volumes))
         if is_new and not blocking_claim(row, [name], "container"):
             check_room(txn.view(), txn.allocations, row, [name])
             slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
             home = msgspec.structs.replace(row, volume_slots=slots)
-            txn.put(with_records(txn.view(), home, (*row.volumes, (name, command.service_id))))
+            txn.put(with_records(txn.view(), home, (*row.volumes, (name, 0))))
     return Done("host", rows[0].id)
 
 

@@ -138,6 +138,37 @@ async def test_search_brings_a_waiting_service_to_the_only_copy() -> None:
     assert site.placed_on() == [1]
 
 
+@pytest.mark.parametrize(
+    ("recorded", "holders", "placed"), [((), (), [1]), ((2,), (2,), [2]), ((2, 3), (2, 3), []), ((), (2, 3), [])]
+)
+async def test_search_releases_a_service_unless_it_leaves_a_choice(
+    recorded: tuple[int, ...], holders: tuple[int, ...], placed: list[int]
+) -> None:
+    site = forgotten(stopped(4), owner=None)
+    site.engines[node_id(1)].named_volumes.clear()
+    for number in holders:
+        site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True)
+    if recorded:
+        site.replica.apply(c.RecordVolumeHomes(name="db", host_ids=recorded))
+    await scale_up(site)
+    assert (site.placed_on(), site.replica.state.services[1].has_complete_records) == (placed, bool(placed))
+
+
+async def test_search_that_may_not_look_for_folders_releases_no_service() -> None:
+    site = forgotten(after(running("/srv/db:/data"), DOWN), owner=None)
+    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": "restricted"})).body
+    site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
+    await scale_up(site)
+    assert (site.placed_on(), site.replica.state.services[1].has_complete_records) == ([], False)
+
+
+async def test_record_of_another_service_does_not_excuse_the_removal_of_a_host() -> None:
+    state = after(with_service(stopped(4), "other", scale=0, launch=launch(data_volumes=("db:/data",))))
+    site = forgotten(state, owner=2)
+    site.replica.apply(CLOSE)
+    assert (await site.client.delete(f"{PROJECT}/hosts/1h1")).status == 409
+
+
 async def test_search_finds_each_copy_of_a_service_with_data_per_host() -> None:
     site = forgotten(after(running(labels=PER_HOST), DOWN), owner=None)
     site.engines[node_id(3)].named_volumes["db"] = EngineVolume("db", True)

@@ -25,11 +25,12 @@ from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_copies import (
     follows_data,
+    is_follower,
     left_by,
     may_lack_records,
     names_host,
     requested_host,
-    unlocated_data,
+    unrecorded_data,
 )
 from node.state.resources.volumes import (
     SHARED_SETTING,
@@ -101,8 +102,8 @@ class UnknownHome(Filter):
     """Excludes all hosts, since feature level 4 may have erased the record of where a service has its data `name`."""
 
     remedy = (
-        "set its scale again, which searches all hosts for that data; or see `node volume ls`, and choose the host"
-        " with `node compose up --on`"
+        "release 0.4 has kept no record of that data: compare the copies in `node volume ls`, and choose a host with"
+        " `node compose up --on`; after `node upgrade --finish`, setting the scale again finds a single copy"
     )
     name: str
 
@@ -254,7 +255,7 @@ class VolumeHomes:
         return () if found is None else (KeepsOtherCopy(*found),)
 
     def without_unknown_homes(self, service_id: int | None) -> tuple[Filter, ...]:
-        """Return the filter that holds back a service without containers until its `unlocated_data` is found.
+        """Return the filter that holds back a service without containers until its `unrecorded_data` is found.
 
         A pin is the user's word on where that data is, and so is the removal of the service's host.
         """
@@ -262,8 +263,11 @@ class VolumeHomes:
         if service is None or not may_lack_records(service) or names_host(_launches(service)):
             return ()
         is_idle = not self._allocations.by_service.get(service.id)
-        names = unlocated_data(self._state, service, self._copies.records) if is_idle else []
-        return (UnknownHome(names[0]),) if names and service.id not in self._lost_with_hosts else ()
+        names = unrecorded_data(self._state, service, self._copies.records) if is_idle else ()
+        name = min((each for each in names if not self._is_followed(each)), default=None)
+        return (
+            () if name is None or (service.id, service.create_index) in self._lost_with_hosts else (UnknownHome(name),)
+        )
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.
@@ -381,6 +385,11 @@ class VolumeHomes:
             if hosts:
                 yield SeveralCopies(name, hosts)
 
+    def _is_followed(self, name: str) -> bool:
+        """Whether a volume has users, and all of them follow it. Feature level 4 records only the last one."""
+        users = set[int]().union(*self._copies.users(name).values())
+        return bool(users) and all(is_follower(self._state, user) for user in users)
+
     def _is_kept_per_host(self, name: str) -> bool:
         """Whether only global services have a volume, or a service has a copy of it for each replica."""
         followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
@@ -422,10 +431,10 @@ class VolumeHomes:
         return [host for host in hosts if host.environment_id == self._environment_id and host.removed is None]
 
     @cached_property
-    def _lost_with_hosts(self) -> set[int | None]:
-        """The ids of the services that had a container on a removed host, whose data a user has given up."""
+    def _lost_with_hosts(self) -> set[tuple[int | None, int | None]]:
+        """The (service id, create index) of each container of a removed host, whose data a user has given up."""
         removed = {host.id for host in self._state.hosts.values() if host.removed is not None}
-        return {row.service_id for row in self._state.containers.values() if row.host_id in removed}
+        return {(row.service_id, row.create_index) for row in self._state.containers.values() if row.host_id in removed}
 
     @cached_property
     def _held(self) -> set[str]:

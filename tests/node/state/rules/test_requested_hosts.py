@@ -90,6 +90,16 @@ def test_service_without_any_recorded_copy_does_not_start_empty(finish: tuple[c.
     assert hosts(after(state, erase, *finish, UP)) == []
 
 
+def test_data_that_was_given_up_with_one_host_is_awaited_on_the_next() -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), CLOSE, c.RemoveHost(id=1, lose_data=True))
+    assert hosts(after(state, DOWN, c.ForgetVolume(host_id=2, name="db"), UP)) == []
+
+
+def test_stopped_service_from_level_4_starts_empty_once_its_host_is_given_up() -> None:
+    state = replace(after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN), containers={})
+    assert hosts(after(state, RAISE, CLOSE, c.RemoveHost(id=1, lose_data=True), UP)) == [2]
+
+
 def test_data_that_no_version_has_used_is_not_awaited() -> None:
     older = replace(shop(scale=0, launch=DB), feature_level=4)
     failed = replace(older, services={1: replace(older.services[1], create_index=1)})
