@@ -26,6 +26,7 @@ from node.state.resources.volume_copies import (
     GLOBAL_SLOT,
     Copies,
     RecordIndex,
+    data_of,
     find_copies,
     follows_data,
     is_separate_copy,
@@ -162,7 +163,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
 
 
 async def _record(call: Call, wanted: _Wanted, homes: Mapping[str, Set[int]], units: Sequence[_Unit]) -> None:
-    """Record the `homes` that a search has found in the environment of `units`, and release those that were waiting.
+    """Record the `homes` that a search has found in the environment of `units`, and release the resumed units.
 
     A resumed unit goes on waiting if some of its data has several known copies, or not all hosts were asked for it.
     """
@@ -492,10 +493,12 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
 
 
 def _data_followed_by(service: Service) -> list[str]:
-    """Return the volumes and folders that decide the host of a service, whether or not it has used them yet."""
-    launches = launches_of(service.launch, service.sidekicks)
-    follows = service.removed is None and follows_data(launches)
-    return [name for each in launches for name in local_data(each)] if follows else []
+    """Return the volumes and folders that decide the host of a service, whether or not it has used them yet.
+
+    The result is empty if the service `may_lack_records`, since the outcome of its own search may be lost.
+    """
+    follows = service.removed is None and follows_data(launches_of(service.launch, service.sidekicks))
+    return data_of(service) if follows and not may_lack_records(service) else []
 
 
 def _check_no_better_copy(

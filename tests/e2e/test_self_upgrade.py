@@ -443,7 +443,7 @@ def _forget_database(installed: Installed) -> tuple[Database, str, str]:
     database.wait_ready(home := database.home())
     database.sql(home, "CREATE TABLE rows AS SELECT 7 AS n")
     lab.exec("h1", [*compose, "scale", "db=0"], timeout=PATIENCE)
-    other = next(each for each in HOSTS if each != home)
+    other = next(each for each in HOSTS[1:] if each != home)
     visitor = ("visitor", "nginx:1.8-alpine", "--host", other, "-v", "older_data:/data")
     lab.exec("h1", [CORRAL, "container", "create", *visitor], timeout=PATIENCE)
     lab.exec("h1", [CORRAL, "container", "rm", "visitor", "--yes"], timeout=PATIENCE)
@@ -472,7 +472,7 @@ def test_database_finds_the_copy_that_the_previous_release_forgot(previous: Inst
 def test_database_without_any_recorded_copy_does_not_start_empty(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
         lab, (database, home, other) = installed.cluster.lab, _forget_database(installed)
-        lab.exec("h1", [CORRAL, "volume", "rm", f"{other}:older_data", "--yes"], timeout=PATIENCE)
+        lab.exec("h1", [CORRAL, "host", "rm", other, "--force", "--lose-data", "--yes"], timeout=PATIENCE)
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
 
         removal = lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False)

@@ -1761,8 +1761,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "service from level 4 starts without a record of its data",
         "node.plan.leader.placement.volume_homes",
-        "if not self._is_followed(each)",
-        "if False",
+        "return UnknownHome(name, path_of(self._state, service.id))",
+        "return None",
         ("services",),
     ),
     Bug(

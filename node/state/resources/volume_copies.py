@@ -126,15 +126,16 @@ def unrecorded_data(state: State, service: Service, records: Iterable[HostRecord
     if not may_lack_records(service):
         return set()
     shared = shared_folders(state.settings)
-    names = {name for name in _data_of(service) if not is_within(name, shared)}
+    names = {name for name in data_of(service) if not is_within(name, shared)}
     names.difference_update(own_copies(service, names, (), records) if names else ())
     versions = versions_of(service) if names else ()
     if versions and len(versions) == versions[-1].number:  # Otherwise a version that has run may be forgotten.
-        names.intersection_update(name for each in versions if not each.never_ran for name in _data_of(each))
+        names.intersection_update(name for each in versions if not each.never_ran for name in data_of(each))
     return names
 
 
-def _data_of(version: Service | LaunchVersion) -> list[str]:
+def data_of(version: Service | LaunchVersion) -> list[str]:
+    """Return the `local_data` of a service or one of its versions, including that of its sidekicks."""
     return [name for each in launches_of(version.launch, version.sidekicks) for name in local_data(each)]
 
 

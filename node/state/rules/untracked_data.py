@@ -77,7 +77,10 @@ _ANONYMOUS = UntrackedData(
     f"any anonymous volumes after the first {MAX_ANONYMOUS}",
     f"copy their files to named volumes, and mount those until fewer than {MAX_ANONYMOUS} anonymous ones remain",
 )
-_RESUME = "release 0.4 has kept no record of its host, so start the service, which searches all hosts"
+_RESUME = (
+    "release 0.4 has kept no record of its host, so set the service's scale to 1 or more, which searches all hosts, or"
+    " pin it with `node compose up --on`"
+)
 
 
 def untracked_in(launches: Iterable[LaunchConfig]) -> UntrackedData | None:

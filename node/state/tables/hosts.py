@@ -3,6 +3,8 @@
 A *node* is the Corral daemon on a host, identified by its certificate.
 """
 
+from collections import defaultdict
+from collections.abc import Iterable
 from ipaddress import ip_address
 
 import msgspec
@@ -43,9 +45,9 @@ from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import GLOBAL_SLOT
+from node.state.resources.volume_copies import GLOBAL_SLOT, data_of
 from node.state.resources.volume_limits import check_room
-from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
+from node.state.resources.volumes import MAX_NAME, HostData, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import machine_of_host, remove_machine
@@ -359,8 +361,7 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
         if container.host_id == row.id and container.removed is None:
             message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
-    for service_id in sorted({each for data in lost for each in data.service_ids}):
-        trust_records(txn, service_id)
+    _trust_records_of_owners(txn, lost)
     remove_system_services(txn, row.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
@@ -371,6 +372,17 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     request_key_rotation(txn, "removal")
     drop_lost_keys(txn)
     return Done("host", row.id)
+
+
+def _trust_records_of_owners(txn: Txn, lost: Iterable[HostData]) -> None:
+    """Keep the services whose current data was given up from waiting for it."""
+    names = defaultdict[int, set[str]](set)
+    for data in lost:
+        for service_id in data.service_ids:
+            names[service_id].add(data.name)
+    for service in (txn.table(Service)[each] for each in sorted(names)):
+        if not service.has_complete_records and not names[service.id].isdisjoint(data_of(service)):
+            trust_records(txn, service.id)
 
 
 def trust_records(txn: Txn, service_id: int) -> None:

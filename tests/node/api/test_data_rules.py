@@ -162,6 +162,12 @@ async def test_search_that_may_not_look_for_folders_releases_no_service() -> Non
     assert (site.placed_on(), site.replica.state.services[1].has_complete_records) == ([], False)
 
 
+async def test_new_user_of_a_forgotten_volume_waits_for_a_silent_host() -> None:
+    site = forgotten(stopped(4), owner=None)
+    del site.engines[node_id(1)]
+    assert "no answer from h1" in str((await site.create()).body)
+
+
 async def test_record_of_another_service_does_not_excuse_the_removal_of_a_host() -> None:
     state = after(with_service(stopped(4), "other", scale=0, launch=launch(data_volumes=("db:/data",))))
     site = forgotten(state, owner=2)

@@ -90,7 +90,7 @@ class Scheduler:
         filters += tuple(self._volume_limits.filters(launches, service_id))
         filters += self._untracked.filters(service_id)
         filters += self.volumes(environment_id).keeping_other_copies(launches, service_id)
-        filters += self.volumes(environment_id).without_unknown_homes(service_id)
+        filters += self.volumes(environment_id).without_unknown_homes(launches, service_id)
         soft += self.volumes(environment_id).preferences(launches)
         soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)

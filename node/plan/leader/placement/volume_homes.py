@@ -99,16 +99,18 @@ class SeveralCopies(Filter):
 
 @dataclass(frozen=True)
 class UnknownHome(Filter):
-    """Excludes all hosts, since feature level 4 may have erased the record of where a service has its data `name`."""
+    """Excludes all hosts, since feature level 4 may have erased the record of where `owner` has its data `name`."""
 
     remedy = (
         "release 0.4 has kept no record of that data: compare the copies in `node volume ls`, and choose a host with"
-        " `node compose up --on`; after `node upgrade --finish`, setting the scale again finds a single copy"
+        " `node compose up --on`; after `node upgrade --finish`, scaling its owner also finds a single copy"
     )
     name: str
+    owner: str
+    """The `stack/service` that has used the data."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"not known to have its copy of {shorten_name(self.name)}"
+        return f"not known to have {shorten_name(self.owner)}'s copy of {shorten_name(self.name)}"
 
 
 @dataclass(frozen=True)
@@ -172,6 +174,7 @@ class VolumeHomes:
         self._shared = shared_folders(state.settings)
         self._slots: dict[int, dict[int, Filter]] = {}
         self._copies = KnownCopies(state, allocations, environment_id)
+        self._unknown_homes: dict[str, UnknownHome | None] = {}
         self.required = RequiredData(state, allocations, self._copies)
         """The filters for services that are global or request a host."""
 
@@ -254,20 +257,19 @@ class VolumeHomes:
         found = find_endangered_copy(self._state, self._allocations, self._environment_id, host_id, new)
         return () if found is None else (KeepsOtherCopy(*found),)
 
-    def without_unknown_homes(self, service_id: int | None) -> tuple[Filter, ...]:
-        """Return the filter that holds back a service without containers until its `unrecorded_data` is found.
+    def without_unknown_homes(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
+        """Return the filter that holds a unit back while any of its data is some service's `unrecorded_data`.
 
-        A pin is the user's word on where that data is, and so is the removal of the service's host.
+        It applies to all users of that name, since the owner would follow them to an empty copy. A pin is the user's
+        word on where the data is.
         """
-        service = self._state.services.get(service_id or 0)
-        if service is None or not may_lack_records(service) or names_host(_launches(service)):
-            return ()
-        is_idle = not self._allocations.by_service.get(service.id)
-        names = unrecorded_data(self._state, service, self._copies.records) if is_idle else ()
-        name = min((each for each in names if not self._is_followed(each)), default=None)
-        return (
-            () if name is None or (service.id, service.create_index) in self._lost_with_hosts else (UnknownHome(name),)
-        )
+        names = () if names_host(launches) or not follows_data(launches) else self._names(launches)
+        for name in (each for each in names if not self._own(each, service_id)):
+            if name not in self._unknown_homes:
+                self._unknown_homes[name] = self._find_unknown_home(name)
+            if found := self._unknown_homes[name]:
+                return (found,)
+        return ()
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.
@@ -385,10 +387,24 @@ class VolumeHomes:
             if hosts:
                 yield SeveralCopies(name, hosts)
 
-    def _is_followed(self, name: str) -> bool:
-        """Whether a volume has users, and all of them follow it. Feature level 4 records only the last one."""
+    def _find_unknown_home(self, name: str) -> UnknownHome | None:
+        """Return a filter if a service without containers has used a volume, and nothing tells on which host.
+
+        Feature level 4 records only the last user of a copy, so a volume is located if all its users follow it.
+        """
         users = set[int]().union(*self._copies.users(name).values())
-        return bool(users) and all(is_follower(self._state, user) for user in users)
+        if users and all(is_follower(self._state, user) for user in users):
+            return None
+        for service in filter(may_lack_records, self._users.get(name, ())):
+            is_idle = not self._allocations.by_service.get(service.id)
+            is_lost = is_idle and name in unrecorded_data(self._state, service, self._copies.records)
+            if is_lost and follows_data(_launches(service)) and not self._was_given_up(service):
+                return UnknownHome(name, path_of(self._state, service.id))
+        return None
+
+    def _was_given_up(self, service: Service) -> bool:
+        """Whether a user has removed the host of a service's last container."""
+        return (service.id, service.create_index) in self._on_removed_hosts
 
     def _is_kept_per_host(self, name: str) -> bool:
         """Whether only global services have a volume, or a service has a copy of it for each replica."""
@@ -431,8 +447,8 @@ class VolumeHomes:
         return [host for host in hosts if host.environment_id == self._environment_id and host.removed is None]
 
     @cached_property
-    def _lost_with_hosts(self) -> set[tuple[int | None, int | None]]:
-        """The (service id, create index) of each container of a removed host, whose data a user has given up."""
+    def _on_removed_hosts(self) -> set[tuple[int | None, int | None]]:
+        """The (service id, create index) of each container of a removed host."""
         removed = {host.id for host in self._state.hosts.values() if host.removed is not None}
         return {(row.service_id, row.create_index) for row in self._state.containers.values() if row.host_id in removed}
 

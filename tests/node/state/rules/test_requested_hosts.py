@@ -77,7 +77,7 @@ def test_service_waits_for_a_pin_if_level_4_has_erased_its_record() -> None:
     placement = c.Placement(host_id=3, address=state.hosts[3].subnet.replace("0/24", "9"))  # As a leader of 0.4 does.
     state = after(done(state, c.PlaceContainer(id=2, placement=placement, why="")), UP)
     assert (state.hosts[1].volumes, hosts(state)) == ((), [3])
-    assert "not known to have its copy of db" in (state.services[1].message or "")
+    assert "not known to have shop/web's copy of db" in (state.services[1].message or "")
     assert hosts(after(state, RAISE)) == [3]
     assert hosts(after(state, c.UpgradeService(id=1, launch=replace(DB, labels=pinned_to("h3", {}))))) == [3, 3]
 
@@ -98,6 +98,17 @@ def test_data_that_was_given_up_with_one_host_is_awaited_on_the_next() -> None:
 def test_stopped_service_from_level_4_starts_empty_once_its_host_is_given_up() -> None:
     state = replace(after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN), containers={})
     assert hosts(after(state, RAISE, CLOSE, c.RemoveHost(id=1, lose_data=True), UP)) == [2]
+
+
+def test_no_other_user_of_a_forgotten_volume_leads_its_owner_to_an_empty_copy() -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"), UP)
+    assert hosts(after(with_service(state, "other", scale=1, launch=DB))) == []
+
+
+def test_host_with_only_a_former_volume_does_not_take_the_current_one_along() -> None:
+    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"))
+    state = replace(state, hosts=state.hosts | {2: replace(state.hosts[2], volumes=(("former", 1),), state="inactive")})
+    assert hosts(after(state, RAISE, c.RemoveHost(id=2, lose_data=True), UP)) == []
 
 
 def test_data_that_no_version_has_used_is_not_awaited() -> None:
