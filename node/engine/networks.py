@@ -8,6 +8,7 @@ from typing import Any
 import docker
 import docker.errors
 
+from node.model.containers import LEAKED_PORT_ADVICE
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import (
     EngineError,
@@ -127,7 +128,7 @@ def explain_leaked_port(client: docker.APIClient, message: str) -> str | None:
         return None
     return (
         f"Docker says that port {port} is already allocated, but no running container publishes it, as can happen after"
-        " a power loss: if this lasts, run `systemctl restart docker` on that host, which also restarts its containers"
+        f" a power loss: {LEAKED_PORT_ADVICE}"
     )
 
 

@@ -38,6 +38,8 @@ ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "err
 - `gone`: the container was to be removed, and the host has removed it, or has stopped it and failed to remove it.
 """
 
+LEAKED_PORT_ADVICE = "if this lasts, run `systemctl restart docker` on that host, which also restarts its containers"
+"""The end of a container's message if Docker has reserved its port for no container."""
 UNWRITTEN_VOLUME_MARK = "/"
 """The `host_volume` that stands for `has_unwritten_volumes` below feature level 5, which lacks that field.
 

@@ -13,7 +13,7 @@ from subprocess import TimeoutExpired
 from scripts.chaoslib.app import rules
 from scripts.chaoslib.app.operations import Operator
 from scripts.chaoslib.app.outages import Outages
-from scripts.chaoslib.app.terminal import Terminal
+from scripts.chaoslib.app.terminal import Terminal, advised_restarts
 from scripts.chaoslib.app.world import ShopWorld
 from scripts.chaoslib.run import Plan
 from scripts.demolib.cluster import NotSoError, eventually
@@ -118,8 +118,20 @@ class ShopChaos:
         if not is_good or world.latest_release()["state"] != "succeeded":
             self._operator.deploy("good", keeps=True)
         terminal.run("volume repository check")  # As the problem of an earlier check that has failed advises.
+        restarted = set[str]()
+
+        def follow_advice() -> bool:
+            """Restart Docker once on each host for which a problem advises that. Return whether no problem is left."""
+            problems = world.problems()
+            for host in {host for row in problems for host in advised_restarts(row["advice"] or "")} - restarted:
+                terminal.note(f"{host}$ systemctl restart docker")
+                world.lab.stop_engine(host)
+                world.repair(host)
+                restarted.add(host)
+            return not problems
+
         try:
-            eventually(lambda: not world.problems(), "the problem list empties", timeout=RECOVERY_TIMEOUT)
+            eventually(follow_advice, "the problem list empties", timeout=RECOVERY_TIMEOUT)
             client.wait_acknowledged()
         finally:
             terminal.run("problems")

@@ -24,6 +24,11 @@ def advised_commands(text: str) -> list[str]:
     return re.findall(r"`node ([^`]+)`", text)
 
 
+def advised_restarts(text: str) -> list[str]:
+    """Return the names of the hosts on which a message advises restarting Docker."""
+    return re.findall(r"`systemctl restart docker` on (h\d+)", text)
+
+
 @dataclass(frozen=True, slots=True)
 class CommandResult:
     """The outcome of one command."""

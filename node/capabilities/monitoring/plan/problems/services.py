@@ -19,6 +19,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
     abbreviate_names,
 )
 from node.model import Container, Service, Stack, State
+from node.model.containers import LEAKED_PORT_ADVICE
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
 from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
@@ -305,7 +306,7 @@ def _problem_of(
         outage.since if outage else None,
     )
     since = min(filter(None, times), default=service.since or service.created)
-    kind, what, advice = _explain(_name_of(state, service), service, row, ready, wanted)
+    kind, what, advice = _explain(state, service, row, ready, wanted)
     found = _problem(state, service, kind, "warning" if ready else "critical", what, advice, since=since)
     if row is None and outage is not None:
         what = f"{found.subject.name} has {ready} of {wanted} containers ready"
@@ -315,13 +316,13 @@ def _problem_of(
 
 
 def _explain(
-    name: str, service: Service, row: Container | None, ready: int, wanted: int
+    state: State, service: Service, row: Container | None, ready: int, wanted: int
 ) -> tuple[ProblemKind, str, str]:
     """Return the kind, what is wrong and what to try; `row` is a container that fails."""
-    why = _describe(row) if row is not None else service.message or "it waits"
-    advice = f"`node service explain {name}` says more" if row is None else f"see `node logs {name}`"
-    if row is not None and not row.seen.starts:  # It has no log.
-        advice = f"`node history {name}` says more"
+    name = _name_of(state, service)
+    why, advice = service.message or "it waits", f"`node service explain {name}` says more"
+    if row is not None:
+        why, advice = _explain_failure(state, name, row)
     is_old = row is not None and service.upgrade is not None and not service.upgrade.made(row.create_index)
     if service.state in ("upgrading", "upgraded") and (service.is_stuck or (row is not None and not is_old)):
         return "upgrade-stuck", f"is stuck in its upgrade: {why}", f"{advice}, or `node service rollback {name}`"
@@ -331,6 +332,15 @@ def _explain(
         return "job-failed", f"has failed: {why}", f"{advice}; `node service restart {name}` runs it again"
     count = f"has {ready} of {wanted} containers ready" if ready < wanted else "is not steady"
     return "service-degraded" if ready else "service-down", f"{count}: {why}", advice
+
+
+def _explain_failure(state: State, name: str, row: Container) -> tuple[str, str]:
+    """Return what is wrong with a container of the service `name`, and what to try."""
+    why, host = _describe(row), state.hosts.get(row.host_id or 0)
+    if host is not None and row.seen.status != "running" and why.endswith(LEAKED_PORT_ADVICE):
+        return why.removesuffix(f": {LEAKED_PORT_ADVICE}"), LEAKED_PORT_ADVICE.replace("that host", host.name)
+    has_log = row.seen.starts > 0
+    return why, f"see `node logs {name}`" if has_log else f"`node history {name}` says more"
 
 
 def _describe(row: Container) -> str:

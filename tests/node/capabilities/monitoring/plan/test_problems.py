@@ -19,11 +19,13 @@ from node.model import (
     State,
     Wheel,
 )
+from node.model.containers import LEAKED_PORT_ADVICE
 from node.model.hosts import HostAlarm
 from node.state.jobs import ONE_OFF_LABEL
 from node.state.recovery import recovered_state
 from node.state.tables.health import RELAPSE_MS
 from protocol.ids import Index
+from scripts.chaoslib.app.terminal import advised_restarts
 from tests.fakes.problems import problems_in
 from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import settled
@@ -103,6 +105,13 @@ def test_crashes_in_a_row_are_one_problem_with_the_time_of_the_first() -> None:
         assert [(each.key, each.since) for each in problems_in(state, at + 6000)] == [("service-1", 100_000)]
     assert not kinds(state, at + 5000 + RELAPSE_MS)
     assert problems_in(with_seen(state, 900_000, "exited", status="exited"), 900_000)[0].since == 900_000
+
+
+def test_port_that_docker_has_leaked_comes_with_the_host_to_restart_it_on() -> None:
+    state = with_seen(serving(1), 1000, None, status="error")
+    row = replace(state.containers[1], seen=replace(state.containers[1].seen, message=f"taken: {LEAKED_PORT_ADVICE}"))
+    [problem] = problems_in(replace(state, containers={1: row}))
+    assert (problem.what.endswith(": taken"), advised_restarts(problem.advice)) == (True, [f"h{row.host_id}"])
 
 
 def test_container_that_never_gets_ready_becomes_a_problem() -> None:
