@@ -86,7 +86,7 @@ def _message(call: Call, row: Host) -> str | None:
         describe_tunnel(row),
         problem_text(call.members.get(row.node)),
         orchestrator_message,
-        awaited_host_report(call.state, row, call.now) if row.drain else None,
+        awaited_host_report(call.state, row, call.now, call.members.get(row.node)) if row.drain else None,
     )
     return "; ".join(each for each in problems if each) or None
 
@@ -96,7 +96,8 @@ def _drain(call: Call, row: Host) -> Values | None:
         return None
     pods = pods_left(call.state, row)
     values = drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
-    is_waiting = awaited_host_report(call.state, row, call.now) or drain_waits_for(call.state, row)
+    awaited = awaited_host_report(call.state, row, call.now, call.members.get(row.node))
+    is_waiting = awaited or drain_waits_for(call.state, row)
     return values | {"state": "draining"} if is_waiting else values
 
 

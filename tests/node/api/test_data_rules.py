@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.api.derived.drains import LEFTOVER_GRACE_MS
+from node.api.derived.drains import LEFTOVER_GRACE_MS, awaited_host_report
 from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import Sidekick, State
 from node.model.hosts import HostAlarm
@@ -242,13 +242,23 @@ async def test_drain_waits_for_a_host_that_has_just_returned(level: int, states:
     assert seen == states
 
 
-async def test_drain_at_level_4_lasts_as_long_as_the_host_reports_leftovers() -> None:
+@pytest.mark.parametrize(
+    ("reporter", "alarm"),
+    [(2, HostAlarm(kind="alarm", text=LEFTOVER_ALARM)), (1, HostAlarm(kind="unreachable", about=2))],
+)
+async def test_drain_at_level_4_lasts_while_the_host_may_run_leftovers(reporter: int, alarm: HostAlarm) -> None:
     site, seen = Site(state=done(OLDER, c.DrainHost(id=2))), list[str]()
-    for alarms in ((HostAlarm(kind="alarm", text=LEFTOVER_ALARM),), ()):
-        site.replica.apply(c.ReportAlarms(node=node_id(2), alarms=alarms))
+    for alarms in ((alarm,), ()):
+        site.replica.apply(c.ReportAlarms(node=node_id(reporter), alarms=alarms))
         site.replica.now += 10 * LEFTOVER_GRACE_MS
         seen.append((await site.client.get(f"{PROJECT}/hosts/1h2")).body["drain"]["state"])
     assert seen == ["draining", "drained"]
+
+
+@pytest.mark.parametrize(("problem", "waits"), [("disk", True), ("names", False)])
+def test_drain_at_level_4_waits_for_a_read_only_host(problem: str, waits: bool) -> None:
+    member = replace(heard(5)[node_id(1)], problem=problem)
+    assert bool(awaited_host_report(OLDER, OLDER.hosts[1], 10 * LEFTOVER_GRACE_MS, member)) == waits
 
 
 @pytest.mark.parametrize("was_replaced", [False, True])
