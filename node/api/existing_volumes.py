@@ -1,15 +1,17 @@
 """Finds named volumes and folders that exist on a host before the cluster knows them, and records their home.
 
-The API does this before it submits a command with a launch config, or resumes a service whose data has no record.
-Otherwise the scheduler could choose another host, where Docker would create an empty volume or folder of the same name.
-A stale copy never becomes a second home without the user's word. If the hosts' replies leave the home in doubt, the
-request is refused.
+The API does this before it submits a command with a launch config. Otherwise the scheduler could choose another host,
+where Docker would create an empty volume or folder of the same name. A stale copy never becomes a second home without
+the user's word. If the hosts' replies leave the home in doubt, the request is refused.
 
 Below feature level 5 the state records no homes, so a unit must be confined to the hosts with its data instead.
+That also goes for a service that is resumed after that level has erased the record of its data.
 """
 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from node import commands as c
 from node.api.calls.call import Call
@@ -30,10 +32,8 @@ from node.state.resources.volume_copies import (
     find_copies,
     follows_data,
     is_separate_copy,
-    may_lack_records,
     names_host,
     requested_host,
-    unrecorded_data,
 )
 from node.state.resources.volumes import (
     MOVE_LABEL,
@@ -55,6 +55,7 @@ from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE, mode_change_losses
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.rules.unfinished_upgrade import FINISH, lacks_data_rules, upgraded
+from node.state.rules.unrecorded_data import UnrecordedData, may_lack_records, unrecorded_data
 from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses, without_data_of
 from node.state.units import launches_of
 
@@ -76,10 +77,6 @@ class _Unit(NamedTuple):
     previous: Sequence[LaunchConfig] = ()
     """The configs that an upgrade replaces."""
     has_had_containers: bool = False
-    unrecorded: Set[str] = frozenset()
-    """The `unrecorded_data` of a service that is resumed."""
-    service_id: int = 0
-    """The id of that service."""
 
     @property
     def is_service(self) -> bool:
@@ -112,8 +109,6 @@ class _Wanted(NamedTuple):
     """One unit that mounts the data: the one with the highest of the `_Unit.priorities`."""
     fixed: dict[str, list[_Unit]]
     """The services that cannot follow the data, and that would miss any copy which is not on their hosts."""
-    unrecorded: set[str]
-    """The `_Unit.unrecorded` data of all units."""
 
 
 class _Copy(NamedTuple):
@@ -134,7 +129,6 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     """
     deployed = (unit for each in _commands_in(command) for unit in _units_in(call.state, each))
     checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
-    checked += [unit async for unit in with_checkpoints(_resumed_units(call, command))]
     await _check_upgrades(call, command)
     if is_older := lacks_data_rules(call.state):
         await check_data_rules(call, command)
@@ -146,8 +140,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
         names = _without_judged(unit, names) if is_older else names
-        units, fixed, unrecorded = wanted.setdefault(unit.environment_id, _Wanted({}, {}, set()))
-        unrecorded.update(unit.unrecorded)
+        units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
         for name, priority in unit.priorities(names).items():
@@ -159,31 +152,16 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
             async for name, found in with_checkpoints(homes.items()):
                 await _check_is_confined(call, name, data.units[name], found)
         else:
-            await _record(call, data, homes, [each for each in checked if each.environment_id == environment_id])
+            await _record(call, data, homes)
+    async for resumed in with_checkpoints(_resumed_units(call, command) if may_lack_records(call.state) else ()):
+        await _check_no_forgotten_copy(call, *resumed)
 
 
-async def _record(call: Call, wanted: _Wanted, homes: Mapping[str, Set[int]], units: Sequence[_Unit]) -> None:
-    """Record the `homes` that a search has found in the environment of `units`, and release the resumed units.
-
-    A resumed unit goes on waiting if some of its data has several known copies, or not all hosts were asked for it.
-    """
-    known = await _known_copies(call, units[0].environment_id) if wanted.unrecorded else {}
-
-    def is_settled(name: str) -> bool:
-        asked_all = name in wanted.units and not names_host(wanted.units[name].launches)
-        return asked_all and (name in homes or len(known.get(name, ())) <= 1)
-
+async def _record(call: Call, wanted: _Wanted, homes: Mapping[str, Set[int]]) -> None:
     async for name, found in with_checkpoints(homes.items()):
-        record = c.RecordVolumeHomes(
-            name=name,
-            host_ids=tuple(sorted(found)),
-            for_global_service=wanted.units[name].is_global,
-            is_chosen=name in wanted.unrecorded,
-        )
+        is_everywhere = wanted.units[name].is_global
+        record = c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(found)), for_global_service=is_everywhere)
         await call.node.replica.submit(record)
-    async for unit in with_checkpoints(units):
-        if unit.unrecorded and all(map(is_settled, unit.unrecorded)):
-            await call.node.replica.submit(c.MarkRecordsComplete(service_id=unit.service_id))
 
 
 def _without_judged(unit: _Unit, names: list[str]) -> list[str]:
@@ -330,41 +308,60 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
             yield from (_unit_of(stack, each.name, each) for each in command.services)
 
 
-def _started_service(command: c.AnyCommand) -> int | None:
+def _started_service(state: State, command: c.AnyCommand) -> Service | None:
+    """Return the service for which a command may create containers, with the config and scale that it will have."""
     match command:
-        case c.ActivateService() | c.UpgradeService():
-            return command.id
-        case c.UpdateService() if command.scale:
-            return command.id
-        case c.UpgradeToService():
-            return command.to_id
+        case c.ActivateService():
+            return state.services.get(command.id)
+        case c.UpgradeService() if service := state.services.get(command.id):
+            return upgraded(service, command)
+        case c.UpdateService() if (service := state.services.get(command.id)) and command.scale:
+            return replace(service, scale=command.scale) if command.scale >= service.scale else None
+        case c.UpgradeToService() if service := state.services.get(command.to_id):
+            return replace(service, scale=max(service.scale, command.final_scale))
         case _:
             return None
 
 
-def _resumed_units(call: Call, command: c.AnyCommand) -> Iterator[_Unit | None]:
-    """Yield the unit of each service without containers that `command` may start, if it follows `unrecorded_data`.
+def _resumed_units(call: Call, command: c.AnyCommand) -> Iterator[tuple[_Unit, list[UnrecordedData]] | None]:
+    """Yield each unit that `command` may start without a known copy of some `unrecorded_data`, and that data.
 
     None lets other tasks run.
     """
-    commands, records = list(_commands_in(command)), RecordIndex()
+    state, commands, records = call.state, list(_commands_in(command)), RecordIndex()
     upgrades = {each.id: each for each in commands if isinstance(each, c.UpgradeService)}
-    started = (call.state.services.get(_started_service(each) or 0) for each in commands)
-    for service in (each for each in started if each is not None and may_lack_records(each)):
-        if any(row.removed is None for row in call.index.containers_of_service.get(service.id, ())):
-            continue
-        names = unrecorded_data(call.state, service, records.of_environment(call.state, service.environment_id))
+    for service in filter(None, (_started_service(state, each) for each in commands)):
         config = upgraded(service, upgrades[service.id]) if service.id in upgrades else service
-        unit = _unit_of(call.state.stacks[service.stack_id], service.name, config)
-        yield unit._replace(unrecorded=names, service_id=service.id) if names and unit.follows_data else None
+        unit, mounted = _unit_of(state.stacks[service.stack_id], service.name, config), set(data_of(config))
+        rows = [row for row in call.index.containers_of_service.get(service.id, ()) if row.removed is None]
+        known = records.of_environment(state, service.environment_id)
+        data = unrecorded_data(state, state.services[service.id], rows, known)
+        lacking = [each for each in data if each.name in mounted and len(each.known) < service.scale]
+        yield (unit, lacking) if lacking and unit.follows_data else None
+
+
+async def _check_no_forgotten_copy(call: Call, unit: _Unit, lacking: Sequence[UnrecordedData]) -> None:
+    """Raise ApiError if a host has an unrecorded copy of the data, unless the unit is confined to hosts with a copy."""
+    hosts = [host for host in call.index.owned("hosts", unit.environment_id) if host.removed is None]
+    copies, silent = await _search(call, hosts, {each.name for each in lacking})
+    known = await _known_copies(call, unit.environment_id)
+    is_per_host = has_data_per_host(unit.launches, unit.path)
+    for name in (each.name for each in lacking):
+        check_none_silent(awaited_hosts(unit.launches, silent), _title(name))
+        found, recorded = {each.host.id for each in copies.get(name, ())}, known.get(name, {}).keys()
+        allowed = {host.id for host in _allowed(unit, hosts, {name: recorded})}
+        is_confined = (is_per_host or names_host(unit.launches)) and allowed and allowed <= found
+        if not is_confined and (forgotten := [host for host in hosts if host.id in found - recorded]):
+            what = f"{_title(name)} has data on {_names(forgotten)}, of which release 0.4 has kept no record"
+            advice = f"{FINISH}; the leader then searches all hosts, and records the copies"
+            raise ApiError("Conflict", f"{what}: {advice}")
 
 
 async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:
     """Return the host ids to record for each volume or folder that exists without a home."""
-    units, fixed, unrecorded = wanted
+    units, fixed = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
-    confirmed -= unrecorded
     if lacks_data_rules(call.state):
         confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()
@@ -372,17 +369,13 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     if not (asked := names | unconfirmed | (fixed.keys() - confirmed)):
         return {}
     copies, silent = await _search(call, hosts, asked)
-    chosen: dict[str, set[int]] = {}
     _check_spellings(names, {name: copies[name] for name in copies.keys() - homes}, may_name_them=is_privileged)
     async for name in with_checkpoints(sorted(asked & fixed.keys())):
         await _check_runs_where_found(call, name, fixed[name], copies.get(name, ()), silent)
     async for name in with_checkpoints(sorted(unconfirmed)):
         unit, found_copies = units[name], copies.get(name, ())
         check_none_silent(awaited_hosts(unit.launches, silent), _title(name))
-        if name in unrecorded:
-            chosen |= _choose_forgotten_copy(call.state, name, unit, found_copies, homes[name])
-        else:
-            _check_no_better_copy(name, unit, _allowed(unit, hosts, homes), found_copies, homes[name])
+        _check_no_better_copy(name, unit, _allowed(unit, hosts, homes), found_copies, homes[name])
     # What only one host has comes first, since it ties its unit to that host.
     ordered = sorted(names, key=lambda name: (len(copies.get(name, ())), name))
     async for name in with_checkpoints(name for name in ordered if units[name].follows_data):
@@ -392,7 +385,7 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
             homes[name] = _pick_homes(name, units[name], [each.host for each in copies[name]], homes)
     found = (name for name in names & copies.keys() if units[name].is_global)
     homes |= {name: {each.host.id for each in copies[name]} for name in found}
-    return {name: homes[name] for name in ordered if name in homes} | chosen
+    return {name: homes[name] for name in ordered if name in homes}
 
 
 async def _search(call: Call, hosts: Sequence[Host], names: Set[str]) -> tuple[dict[str, list[_Copy]], list[Host]]:
@@ -486,19 +479,19 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
             for name in local_data(row.launch):
                 note(name, row.host_id, call.state.services.get(row.service_id or 0, row))
     async for service in with_checkpoints(call.index.owned("services", environment_id)):
-        confirmed.update(_data_followed_by(service))
+        confirmed.update(_data_followed_by(call.state, service))
     # The data of a global service keeps no other container on its hosts.
     all_ids = {host.id for host in hosts}
     return homes | dict.fromkeys(everywhere - confirmed, all_ids), confirmed
 
 
-def _data_followed_by(service: Service) -> list[str]:
+def _data_followed_by(state: State, service: Service) -> list[str]:
     """Return the volumes and folders that decide the host of a service, whether or not it has used them yet.
 
-    The result is empty if the service `may_lack_records`, since the outcome of its own search may be lost.
+    The result is empty for a service that has run while the state `may_lack_records`: its own search may be forgotten.
     """
     follows = service.removed is None and follows_data(launches_of(service.launch, service.sidekicks))
-    return data_of(service) if follows and not may_lack_records(service) else []
+    return data_of(service) if follows and not (service.create_index and may_lack_records(state)) else []
 
 
 def _check_no_better_copy(
@@ -522,29 +515,6 @@ def _check_no_better_copy(
             f" which may be empty or older: compare their files, since even a copy listed as outdated may be the"
             f" current one; then remove the other with `node volume rm HOST:{name}`, or {_PIN}",
         )
-
-
-def _choose_forgotten_copy(
-    state: State, name: str, unit: _Unit, copies: Sequence[_Copy], homes: Set[int]
-) -> dict[str, set[int]]:
-    """Return the host to record for `name` if a resumed unit is pinned to a copy on none of the known `homes`.
-
-    Raises ApiError if there is such a copy, and no pin tells which one has the unit's data.
-    """
-    if not (forgotten := [each.host for each in copies if each.host.id not in homes]):
-        return {}
-    picked = _pick_homes(name, unit, [each.host for each in copies], {}) if names_host(unit.launches) else None
-    if picked is not None and picked <= homes:
-        return {}
-    if picked is not None and not lacks_data_rules(state):
-        return {name: picked}
-    known = _names([state.hosts[each] for each in sorted(homes)])
-    advice = "compare their files, and pin the service to the right host, as with `node compose up --on HOST`"
-    raise ApiError(
-        "Conflict",
-        f"{_title(name)} has data on {_names(forgotten)}, but the cluster knows only the copy on {known}: {advice}"
-        + (f"; for {_names(forgotten)}, {FINISH}" if lacks_data_rules(state) else ""),
-    )
 
 
 def _check_spellings(names: Set[str], copies: Mapping[str, Sequence[_Copy]], *, may_name_them: bool) -> None:

@@ -151,7 +151,7 @@ class Node:
             *(each.part for each in (monitoring.doctor, monitoring.cluster_doctor, monitoring.bundles)),
             *(each.part for each in (monitoring.usages, monitoring.history, self._host.counters, monitoring.reporter)),
             *(each.part for each in (data.volumes, data.repositories, data.volume_backups, self._host.mover)),
-            *(each.part for each in (data.backups, data.restored)),
+            *(each.part for each in (data.search, data.backups, data.restored)),
             *(each.part for each in (monitoring.lookups, membership.join_secrets, self._comparer)),
             self._integrations.catalogs.part,
             self._git_deployer.part,

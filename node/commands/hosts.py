@@ -162,7 +162,7 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record that the named volume or folder `name` exists on these hosts, so that its containers are placed there.
 
-    Nothing changes if the environment already has a home for the volume, unless the copies are `is_chosen`.
+    Nothing changes if the environment already has a home for the volume.
     """
 
     SUBMITTED_BY = "user"
@@ -172,17 +172,24 @@ class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_field
     host_ids: tuple[int, ...]
     for_global_service: bool = False
     """Whether to record the copies like those that a global service has left, which attract other services last."""
-    is_chosen: bool = False
-    """Whether a user has chosen these copies for a service whose own records were lost."""
 
 
-class MarkRecordsComplete(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Set `has_complete_records` of a service, after a search of all hosts has left no doubt about its data."""
+class RecordFoundCopies(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Record the copies of the volume or folder `name` on these hosts as data that a service has left there."""
 
-    SUBMITTED_BY = "user"
+    SUBMITTED_BY = "leader"
     SINCE = 5
 
     service_id: int
+    name: str
+    host_ids: tuple[int, ...]
+
+
+class FinishDataSearch(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Clear `Cluster.awaits_data_search`, after all copies that the search has found are recorded."""
+
+    SUBMITTED_BY = "leader"
+    SINCE = 5
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

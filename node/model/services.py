@@ -173,11 +173,6 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """The exact build that each image name of the current version is pinned to, once a host has resolved it."""
     never_ran: bool = False
     """Whether no container of the current launch version has started yet; False in rows of older Corral releases."""
-    has_complete_records: Annotated[bool, Since(5)] = False
-    """Whether the hosts' records list all data of the service. Feature level 4 could erase such records.
-
-    This is set when the service gets or loses a container at level 5, loses a host, or has had its data searched for.
-    """
     launch_history: tuple[LaunchVersion, ...] = ()
     """Earlier launch versions, the most recently replaced last; node.state.launch_history limits their number."""
     skip_dependencies: tuple[str, ...] = ()

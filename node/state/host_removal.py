@@ -99,7 +99,8 @@ def check_no_untracked_data(state: State, host: Host) -> Steps[None]:
     uses = yield from find_unlisted_data(state)
     if any(each.may_be_on(host) for each in uses):
         data = abbreviate(describe_host_data(state, host, uses), MAX_NAMED)
-        message = f"only {host.name} has {data}: see `node problems`; to give up what has no backup, add loseData=true"
+        safe = "see `node problems`, and `docker volume ls` there"
+        message = f"only {host.name} has {data}: {safe}; to give up what has no backup, add loseData=true"
         raise RefusedError("Conflict", message, "loseData")
 
 

@@ -80,11 +80,10 @@ def _names_of_sidekicks(row: Stack | Service) -> list[tuple[int, str]]:
 
 
 def is_counter_update(old: object, new: object) -> bool:
-    """Whether a service was written only because one of its containers was made, has started or is gone."""
+    """Whether a service was written only because one of its containers was made or has started."""
     if not isinstance(old, Service) or not isinstance(new, Service):
         return False
-    flags = {"never_ran": new.never_ran, "has_complete_records": new.has_complete_records}
-    return replace(old, create_index=new.create_index, **flags) == new
+    return replace(old, create_index=new.create_index, never_ran=new.never_ran) == new
 
 
 class Indexes:

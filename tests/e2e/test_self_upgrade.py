@@ -450,19 +450,21 @@ def _forget_database(installed: Installed) -> tuple[Database, str, str]:
     return database, home, other
 
 
+def _removal_error(installed: Installed, host: str) -> str:
+    return installed.cluster.lab.exec("h1", [CORRAL, "host", "rm", host, "--force", "--yes"], check=False).stderr
+
+
 @pytest.mark.tier(4)
 def test_database_finds_the_copy_that_the_previous_release_forgot(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
-        lab, (database, home, _) = installed.cluster.lab, _forget_database(installed)
+        database, home, _ = _forget_database(installed)
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
 
         refusal = f"older_data has data on {home}"
         assert refusal in database.compose("scale db=1", db=SERVER).stderr, f"it runs on {database.home()}, not {home}"
         installed.upgrade("h1", "--finish").check_returncode()
-        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
-        assert refusal in database.compose("scale db=1", db=SERVER).stderr
-        removal = lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False)
-        assert "older_data (older/db, if it has run there)" in removal.stderr
+        eventually(lambda: "older_data (older/db)" in _removal_error(installed, home), "the copy is recorded")
+        assert "one of several copies of older_data" in database.compose("scale db=1", db=SERVER).stderr
         database.compose(f"up -d --on {home}", db=SERVER | {"scale": 1}).check_returncode()
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"
@@ -475,13 +477,10 @@ def test_database_without_any_recorded_copy_does_not_start_empty(previous: Insta
         lab.exec("h1", [CORRAL, "host", "rm", other, "--force", "--lose-data", "--yes"], timeout=PATIENCE)
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
 
-        removal = lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False)
-        assert "older_data (older/db, if it has run there)" in removal.stderr
-        assert f"older_data exists on {home}" in database.compose("scale db=1", db=SERVER).stderr
+        assert "older_data (older/db, if it has run there)" in _removal_error(installed, home)
+        assert f"older_data has data on {home}" in database.compose("scale db=1", db=SERVER).stderr
         installed.upgrade("h1", "--finish").check_returncode()
-        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
-        assert "no record of its host" in installed.cluster.node("h1", "problems", "--json", check=False)
+        eventually(lambda: "older_data (older/db)" in _removal_error(installed, home), "the copy is recorded")
         database.compose("scale db=1", db=SERVER).check_returncode()
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"
-        assert "untracked-data" not in installed.cluster.node("h1", "problems", "--json", check=False)

@@ -1761,8 +1761,22 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "service from level 4 starts without a record of its data",
         "node.plan.leader.placement.volume_homes",
-        "return UnknownHome(name, path_of(self._state, service.id))",
+        "return UnknownHome(data.name, path_of(self._state, service.id))",
         "return None",
+        ("services",),
+    ),
+    Bug(
+        "records of level 4 are trusted before the search",
+        "node.state.tables.hosts",
+        "awaits_data_search=True",
+        "awaits_data_search=False",
+        ("services",),
+    ),
+    Bug(
+        "search after level 4 passes over a copy that a visitor has taken",
+        "node.state.rules.unrecorded_data",
+        "not (data.known and data.name in each.owners)",
+        "data.name not in each.owners",
         ("services",),
     ),
     Bug(

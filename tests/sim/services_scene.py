@@ -21,8 +21,10 @@ from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
+from node.state.resources.volume_copies import HostRecords
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, without_volumes
 from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.unrecorded_data import find_unrecorded_data, plan_record
 from node.state.rules.untracked_data import find_untracked_data, untracked_on_host, why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from node.steps import finish
@@ -754,19 +756,34 @@ class ServicesStory:
         self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
         await self._until(lambda: (visitor, 1) in self._serving(), "the visitor waits for ever")
         await self._until(lambda: (neighbour, 1) not in self._serving(), "the removal waits for ever")
-        await self._lose_record(service, home)
+        self._ask(c.UpdateService(id=visitor, scale=0))
+        await self._until(lambda: ("kept", visitor) in world.state.hosts[other].volumes, "the visitor leaves no record")
+        await self._lose_record(service, home, other)
         for each in (service, neighbour, visitor):
             self._ask(c.RemoveService(id=each))
 
-    async def _lose_record(self, service: int, home: int) -> None:
-        """A stopped service from level 4, whose record a leader of Corral 0.4 has let go, takes no visitor's copy."""
-        world = self.world
+    async def _lose_record(self, service: int, home: int, visited: int) -> None:
+        """A stopped service whose record Corral 0.4 has erased neither starts empty nor takes a visitor's copy."""
+        world, level = self.world, self.world.state.feature_level
         hosts = world.state.hosts | {home: without_volumes(world.state.hosts[home], ["kept"])}
-        services = world.state.services | {service: replace(world.state.services[service], has_complete_records=False)}
-        world.state = replace(world.state, hosts=hosts, services=services)
+        cluster = replace(world.state.cluster, awaits_data_search=False)
+        world.state = replace(world.state, feature_level=4, hosts=hosts, cluster=cluster)
         self._ask(c.UpdateService(id=service, scale=1))
-        await self._wait(10)
-        self._require(all(row.service_id != service for row in world.rows()), "it starts on a visitor's copy")
+
+        async def require_waiting() -> None:
+            await self._wait(10)
+            self._require(all(row.service_id != service for row in world.rows()), "it may start without its data")
+
+        await require_waiting()
+        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
+        await require_waiting()
+        holders = [HostRecords(world.state.hosts[each]) for each in (home, visited)]
+        for data in (each for each in finish(find_unrecorded_data(world.state)) if each.name == "kept"):
+            if command := plan_record(data, holders):
+                self._ask(command)
+        self._ask(c.FinishDataSearch())
+        await require_waiting()  # Either copy may be its own.
+        self._require("kept" in {each.name for each in data_on_host(world.state, home)}, "its copy is not recorded")
 
     async def _remove_move_label(self) -> None:
         """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy.

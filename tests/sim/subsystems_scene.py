@@ -82,7 +82,6 @@ def _backups(state: State) -> Choices:
             yield c.CancelVolumeTask, {"id": task.id}
     for host in _live(state.hosts):
         yield c.RecordVolumeHomes, {"name": "found", "host_ids": (host.id,)}
-        yield c.RecordVolumeHomes, {"name": "found", "host_ids": (host.id,), "is_chosen": True}
         yield c.RecordVolumeHomes, {"name": "/srv/found", "host_ids": (host.id,), "for_global_service": True}
         for name, _ in host.volumes:
             yield c.ForgetVolume, {"host_id": host.id, "name": name}

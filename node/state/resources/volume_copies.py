@@ -11,15 +11,12 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, LaunchVersion, Service, SlotVolume, State
-from node.state.launch_history import versions_of
 from node.state.resources.inherited_mounts import unit_by_name
 from node.state.resources.slot_volumes import inherits_volume, may_leave_data
 from node.state.resources.volumes import (
-    is_within,
     local_data,
     recorded_uses,
     service_exists,
-    shared_folders,
     with_volumes_of,
     writable_sources,
 )
@@ -112,28 +109,6 @@ def own_copies(
     return dict(found)
 
 
-def may_lack_records(service: Service) -> bool:
-    """Whether a service has had containers only below feature level 5, where records of its data could be erased."""
-    has_run = service.create_index > 0 and service.removed is None
-    return has_run and not service.has_complete_records and not is_global(service.launch.labels)
-
-
-def unrecorded_data(state: State, service: Service, records: Iterable[HostRecords]) -> set[str]:
-    """Return the volumes and folders that a service without containers has used, but that no host records as its own.
-
-    The result is empty unless the service `may_lack_records`.
-    """
-    if not may_lack_records(service):
-        return set()
-    shared = shared_folders(state.settings)
-    names = {name for name in data_of(service) if not is_within(name, shared)}
-    names.difference_update(own_copies(service, names, (), records) if names else ())
-    versions = versions_of(service) if names else ()
-    if versions and len(versions) == versions[-1].number:  # Otherwise a version that has run may be forgotten.
-        names.intersection_update(name for each in versions if not each.never_ran for name in data_of(each))
-    return names
-
-
 def data_of(version: Service | LaunchVersion) -> list[str]:
     """Return the `local_data` of a service or one of its versions, including that of its sidekicks."""
     return [name for each in launches_of(version.launch, version.sidekicks) for name in local_data(each)]
@@ -202,14 +177,22 @@ def left_by(state: State, host: Host, name: str, owner: int) -> set[int]:
 
 
 def record_copies(state: State, host: Host, row: Container, names: Sequence[str]) -> Host:
-    """Return `host` with the volumes and folders `names` recorded as data of the container `row`.
+    """Return `host` with the volumes and folders `names` recorded as data of the container `row`; see `record_uses`."""
+    is_everywhere = _runs_globally(state, row)
+    writable = writable_sources([row.launch]) if is_everywhere else set(names)
+    return record_uses(state, host, row.service_id or 0, names, writable, is_everywhere=is_everywhere)
+
+
+def record_uses(
+    state: State, host: Host, user: int, names: Sequence[str], writable: Set[str], *, is_everywhere: bool
+) -> Host:
+    """Return `host` with the volumes and folders `names` recorded as data of the service with the id `user`.
 
     Nobody loses a claim by this: an earlier owner becomes a sharer. If others have left the data, a global service
-    only becomes a sharer, provided that it could write, and a stand-alone container is not recorded.
+    (`is_everywhere`) only becomes a sharer of what is `writable`, and a stand-alone container (0) is not recorded.
     """
-    owners, user, is_everywhere = dict(host.volumes), row.service_id or 0, _runs_globally(state, row)
-    slots, sharers, taken = dict(host.volume_slots), dict(host.volume_sharers), list[str]()
-    writable = writable_sources([row.launch]) if is_everywhere else set(names)
+    owners, slots, sharers = dict(host.volumes), dict(host.volume_slots), dict(host.volume_sharers)
+    taken = list[str]()
     for name in (each for each in names if each in writable or each not in owners):
         owner = owners.get(name, user)
         users = {owner, user or owner, *sharers.get(name, ())}
@@ -222,7 +205,7 @@ def record_copies(state: State, host: Host, row: Container, names: Sequence[str]
                 del slots[name]
         sharers[name] = tuple(sorted(users - {owner}))
     host = replace(host, volume_slots=slots, volume_sharers=_without_removed(state, sharers))
-    return with_volumes_of(state, host, row, taken)
+    return with_volumes_of(state, host, user, taken)
 
 
 def _without_removed(state: State, sharers: Mapping[str, tuple[int, ...]]) -> dict[str, tuple[int, ...]]:

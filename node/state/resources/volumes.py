@@ -285,14 +285,11 @@ def service_exists(state: State, service_id: int) -> bool:
     return service_id in state.services and state.services[service_id].removed is None
 
 
-def with_volumes_of(state: State, host: Host, row: Container, names: Collection[str]) -> Host:
-    """Return `host` with the volumes and folders `names` recorded as data of the service of the container `row`.
-
-    The record outlasts the container.
-    """
+def with_volumes_of(state: State, host: Host, service_id: int, names: Collection[str]) -> Host:
+    """Return `host` with the volumes and folders `names` recorded as data that a service has left; 0 is no service."""
     taken = set(names)
     others = (each for each in host.volumes if each[0] not in taken)
-    return with_records(state, host, (*others, *((name, row.service_id or 0) for name in names)))
+    return with_records(state, host, (*others, *((name, service_id) for name in names)))
 
 
 def with_records(state: State, host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:

@@ -13,7 +13,6 @@ from node.model import Container, Host, LaunchConfig, Service, State
 from node.state.resources.inherited_mounts import effective_launches, unit_by_name
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING, inherits_volume
-from node.state.resources.volume_copies import RecordIndex, may_lack_records, requested_host, unrecorded_data
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -29,8 +28,8 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import RULE_PREFIX, is_global
 from node.state.rules.databases import mounted_data_directory, untracked_data_directory
 from node.state.rules.disposable_providers import level_blockers, with_suspended_labels
+from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data
 from node.state.service_states import STATE_TRAITS
-from node.state.units import launches_of
 
 ROWS_PER_STEP = 1000
 """Most containers that a search passes over before it lets other tasks run."""
@@ -41,8 +40,6 @@ class UntrackedData(NamedTuple):
 
     place: str
     remedy: str
-    holds_level: bool = True
-    """Whether the data keeps the cluster below feature level 5."""
 
     def describe(self, owner: str) -> str:
         """Say what is wrong with the service or container named `owner`."""
@@ -61,9 +58,13 @@ class UntrackedUse(NamedTuple):
     data: UntrackedData
     host_id: int | None = None
     """The host that is known to have the data. None if only a config shows it."""
+    unrecorded: UnrecordedData | None = None
+    """Set if the data can be tracked, but its record may have been erased."""
 
     def may_be_on(self, host: Host) -> bool:
         """Whether `host` may have the data. Nothing records where the earlier containers of a service have run."""
+        if self.unrecorded is not None:
+            return self.unrecorded.may_be_on(host)
         if self.host_id is None and isinstance(self.owner, Service):
             return self.owner.create_index > 0 and self.owner.environment_id == host.environment_id
         return self.host_id == host.id
@@ -76,10 +77,6 @@ class UntrackedUse(NamedTuple):
 _ANONYMOUS = UntrackedData(
     f"any anonymous volumes after the first {MAX_ANONYMOUS}",
     f"copy their files to named volumes, and mount those until fewer than {MAX_ANONYMOUS} anonymous ones remain",
-)
-_RESUME = (
-    "release 0.4 has kept no record of its host, so set the service's scale to 1 or more, which searches all hosts, or"
-    " pin it with `node compose up --on`"
 )
 
 
@@ -133,20 +130,11 @@ def find_untracked_data(state: State) -> Generator[None, None, list[UntrackedUse
 def find_unlisted_data(state: State) -> Generator[None, None, list[UntrackedUse]]:
     """Return the data that a host may have although its records do not list it. Yields to let other tasks run.
 
-    That is untracked data, and the `unrecorded_data` of services without containers.
+    That is untracked data, and `unrecorded_data`.
     """
     found = yield from find_untracked_data(state)
-    suspects = {each.id: each for each in state.services.values() if may_lack_records(each)}
-    for number, row in enumerate(state.containers.values() if suspects else (), 1):
-        if row.removed is None:
-            suspects.pop(row.service_id or 0, None)
-        if number % ROWS_PER_STEP == 0:
-            yield
-    index = RecordIndex()
-    for service in suspects.values():
-        host_id = requested_host(launches_of(service.launch, service.sidekicks))
-        for name in sorted(unrecorded_data(state, service, index.of_environment(state, service.environment_id))):
-            found.append(UntrackedUse(service, UntrackedData(name, _RESUME, holds_level=False), host_id))
+    for each in (yield from find_unrecorded_data(state)):
+        found.append(UntrackedUse(each.service, UntrackedData(each.name, remedy=""), unrecorded=each))
         yield
     return found
 
@@ -169,7 +157,7 @@ def untracked_on_host(state: State, uses: Iterable[UntrackedUse], host: Host) ->
 def explain_untracked(state: State, use: UntrackedUse) -> tuple[str, str]:
     """Return a description of untracked data, and advice."""
     name, data = use.owner_name(state), use.data
-    waits = data.holds_level and state.feature_level < 5
+    waits = state.feature_level < 5
     what = data.describe(name) + (", and the features of this release wait for that" if waits else "")
     if isinstance(use.owner, Container):
         return what, f"create it again on its host: {data.advice}"

@@ -75,7 +75,7 @@ from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
 from node.state.tables.health import container_health, readiness_ports, with_healthy_run
-from node.state.tables.hosts import host_by_node, trust_records
+from node.state.tables.hosts import host_by_node
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
@@ -174,9 +174,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         row = msgspec.structs.replace(row, launch=launch_of_run(row.launch), desired="running")
         run = msgspec.structs.replace(service.runs[-1], container_id=row.id, message="")
         service = msgspec.structs.replace(service, runs=(*service.runs[:-1], run))
-    txn.put(
-        msgspec.structs.replace(service, create_index=row.create_index, has_complete_records=txn.feature_level >= 5)
-    )
+    txn.put(msgspec.structs.replace(service, create_index=row.create_index))
     if command.keeps_primary:
         return _renew_sidekicks(txn, command, row, predecessors)
     txn.put(row)
@@ -604,13 +602,12 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     """Record on its host the volumes that a removed container leaves behind."""
     if row.removed is None or row.host_id is None:
         return
-    trust_records(txn, row.service_id or 0)
     if names := local_data(row.launch):
         host = txn.table(Host)[row.host_id]
         if txn.feature_level >= 5:
             txn.put(with_slot_of(txn.view(), record_copies(txn.view(), host, row, names), row))
         else:
-            txn.put(with_volumes_of(txn.view(), host, row, names))
+            txn.put(with_volumes_of(txn.view(), host, row.service_id or 0, names))
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)

@@ -3,8 +3,6 @@
 A *node* is the Corral daemon on a host, identified by its certificate.
 """
 
-from collections import defaultdict
-from collections.abc import Iterable
 from ipaddress import ip_address
 
 import msgspec
@@ -12,12 +10,13 @@ import msgspec
 from node.commands import (
     AdmitHost,
     ClaimHost,
+    FinishDataSearch,
     ForgetVolume,
     MarkHostDown,
     MarkHostUp,
-    MarkRecordsComplete,
     NoteOnsets,
     RaiseFeatureLevel,
+    RecordFoundCopies,
     RecordVolumeHomes,
     RemoveHost,
     RemoveMachine,
@@ -45,9 +44,9 @@ from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import GLOBAL_SLOT, data_of
+from node.state.resources.volume_copies import GLOBAL_SLOT, is_global_service, record_uses
 from node.state.resources.volume_limits import check_room
-from node.state.resources.volumes import MAX_NAME, HostData, data_on_host, with_records, without_volumes
+from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import machine_of_host, remove_machine
@@ -120,6 +119,8 @@ def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
         raise RefusedError("Conflict", "other hosts belong to the cluster by now")
     if txn.cluster.is_level_held:
         raise RefusedError("Conflict", "the cluster's upgrade is not finished")
+    if txn.feature_level < 5 <= command.level and any(txn.table(Service).values()):
+        txn.set_cluster(msgspec.structs.replace(txn.cluster, awaits_data_search=True))
     txn.raise_feature_level(command.level)
     return Done("cluster", command.level)
 
@@ -361,7 +362,6 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
         if container.host_id == row.id and container.removed is None:
             message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
-    _trust_records_of_owners(txn, lost)
     remove_system_services(txn, row.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
@@ -372,30 +372,6 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     request_key_rotation(txn, "removal")
     drop_lost_keys(txn)
     return Done("host", row.id)
-
-
-def _trust_records_of_owners(txn: Txn, lost: Iterable[HostData]) -> None:
-    """Keep the services whose current data was given up from waiting for it."""
-    names = defaultdict[int, set[str]](set)
-    for data in lost:
-        for service_id in data.service_ids:
-            names[service_id].add(data.name)
-    for service in (txn.table(Service)[each] for each in sorted(names)):
-        if not service.has_complete_records and not names[service.id].isdisjoint(data_of(service)):
-            trust_records(txn, service.id)
-
-
-def trust_records(txn: Txn, service_id: int) -> None:
-    """Set `has_complete_records` of a service, if that exists and the feature level is at least 5."""
-    service = txn.table(Service).get(service_id)
-    if txn.feature_level >= 5 and service is not None and not service.has_complete_records:
-        txn.put(msgspec.structs.replace(service, has_complete_records=True))
-
-
-@handles(MarkRecordsComplete)
-def mark_records_complete(txn: Txn, command: MarkRecordsComplete) -> Done:
-    trust_records(txn, command.service_id)
-    return Done("service", command.service_id)
 
 
 def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str]:
@@ -409,21 +385,39 @@ def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str
 def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
     """Record in `Host.volumes` that these hosts have a volume or folder that was created outside the cluster.
 
-    Does nothing if the cluster already knows where the volume is, unless a user has chosen these copies. Outdated and
-    incomplete copies are skipped.
+    Does nothing if the cluster already knows where the volume is. Outdated and incomplete copies are skipped.
     """
     name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
     if not 0 < len(name) <= MAX_NAME or len({row.environment_id for row in rows}) != 1:
         raise RefusedError("InvalidOption", "expected a volume or folder, and hosts of one environment")
     has_home = volumes_with_home(txn, rows[0].environment_id, {name})
     for row in rows:
-        is_new = not has_home or (command.is_chosen and name not in dict(row.volumes))
-        if is_new and not blocking_claim(row, [name], "container"):
+        if not has_home and not blocking_claim(row, [name], "container"):
             check_room(txn.view(), txn.allocations, row, [name])
             slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
             home = msgspec.structs.replace(row, volume_slots=slots)
             txn.put(with_records(txn.view(), home, (*row.volumes, (name, 0))))
     return Done("host", rows[0].id)
+
+
+@handles(RecordFoundCopies)
+def record_found_copies(txn: Txn, command: RecordFoundCopies) -> Done:
+    """Record copies as if a container of the service had left them. Outdated and incomplete copies are skipped."""
+    service, name = txn.table(Service).get(command.service_id), command.name
+    if service is None or not 0 < len(name) <= MAX_NAME:
+        raise RefusedError("InvalidOption", "expected a service, and a volume or folder")
+    is_everywhere = is_global_service(txn.view(), service.id)
+    for row in [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]:
+        if row.environment_id == service.environment_id and not blocking_claim(row, [name], "container"):
+            check_room(txn.view(), txn.allocations, row, [name], service.id)
+            txn.put(record_uses(txn.view(), row, service.id, [name], {name}, is_everywhere=is_everywhere))
+    return Done("service", service.id)
+
+
+@handles(FinishDataSearch)
+def finish_data_search(txn: Txn, command: FinishDataSearch) -> Done:
+    txn.set_cluster(msgspec.structs.replace(txn.cluster, awaits_data_search=False))
+    return Done("cluster", 0)
 
 
 @handles(ForgetVolume)

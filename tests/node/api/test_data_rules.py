@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.api.derived.drains import LEFTOVER_GRACE_MS, awaited_host_report
-from node.capabilities.monitoring.plan.problems.services import problems_of_untracked_data
 from node.model import Sidekick, State
 from node.model.hosts import HostAlarm
 from node.plan.leader.features import supported_level
@@ -18,7 +17,7 @@ from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.client import Answer, Client
 from tests.node.api.test_existing_volumes import GLOBAL, IN_FOLDER, LAUNCH, PROJECT, Site
-from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after
+from tests.node.plan.leader.placement.test_volume_homes import CLOSE, after
 from tests.node.plan.leader.test_features import heard
 from tests.node.state.tables.test_volume_backups import report, with_database
 
@@ -79,7 +78,7 @@ async def test_label_of_a_sidekick_lets_no_two_writers_overlap(level: int) -> No
         assert begun.start_first == bool(own)
 
 
-def forgotten(state: State, level: int = 5, owner: int | None = 0) -> Site:
+def forgotten(state: State, owner: int | None = 0) -> Site:
     """h1 and h2 have the volume `db`, and the state has a record only of h2's copy, as after a visitor under 0.4.
 
     Without an `owner`, h2's copy has been removed.
@@ -87,20 +86,17 @@ def forgotten(state: State, level: int = 5, owner: int | None = 0) -> Site:
     records = () if owner is None else (("db", owner),)
     hosts = {1: replace(state.hosts[1], volumes=()), 2: replace(state.hosts[2], volumes=records)}
     site = Site(state=replace(state, hosts=state.hosts | hosts))
-    if level > state.feature_level:
-        site.replica.apply(c.RaiseFeatureLevel(level=level, hosts=tuple(state.hosts)))
     for number in (1, 2) if records else (1,):
         site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True)
     return site
 
 
-async def scale_up(site: Site) -> Answer:
-    return await site.client.put(f"{PROJECT}/services/1s1", {"scale": 1})
+async def scale_up(site: Site, scale: int = 1) -> Answer:
+    return await site.client.put(f"{PROJECT}/services/1s1", {"scale": scale})
 
 
-@pytest.mark.parametrize("level", [4, 5])
 @pytest.mark.parametrize("start", ["scale", "activate", "stack", "successor"])
-async def test_service_whose_record_was_lost_starts_on_no_other_copy(level: int, start: str) -> None:
+async def test_service_whose_record_was_lost_starts_on_no_other_copy(start: str) -> None:
     stop = (c.DeactivateService(id=1), c.UpdateService(id=1, scale=1)) if start in ("activate", "stack") else ()
     state = after(with_service(running(), "old", scale=1), DOWN, *stop)
     path, body = {
@@ -112,54 +108,24 @@ async def test_service_whose_record_was_lost_starts_on_no_other_copy(level: int,
     async def resume(site: Site) -> Answer:
         return await (site.client.post(f"{PROJECT}/{path}", body) if path else scale_up(site))
 
-    assert "db has data on h1, but the cluster knows only" in str((await resume(forgotten(state, level))).body)
-    assert (await resume(forgotten(state, level, owner=1))).status < 300
-
-
-@pytest.mark.parametrize(("level", "pin", "placed"), [(4, 1, []), (4, 2, [2]), (5, 1, [1]), (5, 2, [2]), (5, 3, [])])
-async def test_pin_chooses_between_a_forgotten_copy_and_a_known_one(level: int, pin: int, placed: list[int]) -> None:
-    pinned = c.UpgradeService(id=1, launch=launch(data_volumes=("db:/data",), labels=pinned_to(f"h{pin}", {})))
-    site = forgotten(after(running(), DOWN, pinned, c.FinishUpgrade(id=1)), level)
-    assert ((await scale_up(site)).status, site.placed_on()) == (200 if placed else 409, placed)
-
-
-async def test_waiting_service_returns_to_a_forgotten_copy_when_it_is_pinned_there() -> None:
-    site = forgotten(done(after(running(), DOWN), c.UpdateService(id=1, scale=1)))
-    assert site.placed_on() == []
-    assert (await upgrade(site, {"labels": pinned_to("h1", {})}), site.placed_on()) == (202, [1])
-
-
-async def test_search_brings_a_waiting_service_to_the_only_copy() -> None:
-    state = done(after(running(), CLOSE, DOWN), c.UpdateService(id=1, scale=1))
-    site = forgotten(state, owner=None)
-    assert site.placed_on() == []
-    assert ((await scale_up(site)).status, site.placed_on()) == (200, [])
-    site.replica.apply(OPEN)
-    assert site.placed_on() == [1]
+    assert "db has data on h1, of which release 0.4 has kept no record" in str((await resume(forgotten(state))).body)
+    assert (await resume(forgotten(state, owner=1))).status < 300
 
 
 @pytest.mark.parametrize(
-    ("recorded", "holders", "placed"), [((), (), [1]), ((2,), (2,), [2]), ((2, 3), (2, 3), []), ((), (2, 3), [])]
+    ("owner", "pin", "placed"), [(0, 1, []), (0, 2, [2]), (0, 3, []), (None, 1, [1]), (None, 2, [])]
 )
-async def test_search_releases_a_service_unless_it_leaves_a_choice(
-    recorded: tuple[int, ...], holders: tuple[int, ...], placed: list[int]
-) -> None:
-    site = forgotten(stopped(4), owner=None)
+async def test_pin_resumes_a_service_only_on_a_copy(owner: int | None, pin: int, placed: list[int]) -> None:
+    pinned = c.UpgradeService(id=1, launch=launch(data_volumes=("db:/data",), labels=pinned_to(f"h{pin}", {})))
+    site = forgotten(after(running(), DOWN, pinned, c.FinishUpgrade(id=1)), owner)
+    assert ((await scale_up(site)).status, site.placed_on()) == (200 if placed else 409, placed)
+
+
+async def test_replica_is_not_added_while_a_host_has_a_forgotten_copy() -> None:
+    site = forgotten(after(running(labels=PER_HOST), c.UpdateService(id=1, scale=2), DOWN), owner=1)
+    assert [(await scale_up(site, each)).status for each in (1, 2)] == [200, 409]
     site.engines[node_id(1)].named_volumes.clear()
-    for number in holders:
-        site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True)
-    if recorded:
-        site.replica.apply(c.RecordVolumeHomes(name="db", host_ids=recorded))
-    await scale_up(site)
-    assert (site.placed_on(), site.replica.state.services[1].has_complete_records) == (placed, bool(placed))
-
-
-async def test_search_that_may_not_look_for_folders_releases_no_service() -> None:
-    site = forgotten(after(running("/srv/db:/data"), DOWN), owner=None)
-    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": "restricted"})).body
-    site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
-    await scale_up(site)
-    assert (site.placed_on(), site.replica.state.services[1].has_complete_records) == ([], False)
+    assert (await scale_up(site, 2)).status == 200
 
 
 async def test_new_user_of_a_forgotten_volume_waits_for_a_silent_host() -> None:
@@ -173,13 +139,6 @@ async def test_record_of_another_service_does_not_excuse_the_removal_of_a_host()
     site = forgotten(state, owner=2)
     site.replica.apply(CLOSE)
     assert (await site.client.delete(f"{PROJECT}/hosts/1h1")).status == 409
-
-
-async def test_search_finds_each_copy_of_a_service_with_data_per_host() -> None:
-    site = forgotten(after(running(labels=PER_HOST), DOWN), owner=None)
-    site.engines[node_id(3)].named_volumes["db"] = EngineVolume("db", True)
-    await site.client.put(f"{PROJECT}/services/1s1", {"scale": 2})
-    assert site.placed_on() == [1, 3]
 
 
 def stopped(level: int) -> State:
@@ -205,7 +164,6 @@ async def test_service_that_has_run_at_level_5_adopts_no_stale_copy() -> None:
 async def test_host_with_a_forgotten_copy_is_not_removed_unasked(level: int, owner: int | None, is_named: bool) -> None:
     site = forgotten(stopped(level), owner=owner)
     site.replica.apply(c.SetHostState(id=1, state="inactive"))
-    assert any(problems_of_untracked_data(site.replica.state)) == is_named
     answer = await site.client.delete(f"{PROJECT}/hosts/1h1")
     assert (answer.status == 409, "db (shop/web, if it has run there)" in str(answer.body)) == (is_named, is_named)
 

@@ -37,15 +37,15 @@ class Site:
         for number in holders:
             names = (*map(str, range(MAX_VOLUMES)), "db")
             self.engines[node_id(number)].named_volumes = {name: EngineVolume(name, False) for name in names}
-        self.client = Client(self.replica, is_local=True, volumes=self._inventory(node_id(1)))
+        self.client = Client(self.replica, is_local=True, volumes=self.inventory(node_id(1)))
 
-    def _inventory(self, node: NodeId) -> VolumeInventory:
+    def inventory(self, node: NodeId) -> VolumeInventory:
         return VolumeInventory(self.replica, self.engines[node], self)
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         if node not in self.engines:
             raise LinkDownError("no route")
-        return await self._inventory(node).part.handlers[kind](PeerCaller(node_id(1), "192.0.2.1"), payload)
+        return await self.inventory(node).part.handlers[kind](PeerCaller(node_id(1), "192.0.2.1"), payload)
 
     async def create(self, scale: int = 1, **launch: Any) -> Answer:
         body = {"name": "db", "environmentId": "1e1", "scale": scale, "startOnCreate": True}

@@ -27,10 +27,8 @@ from node.state.resources.volume_copies import (
     follows_data,
     is_follower,
     left_by,
-    may_lack_records,
     names_host,
     requested_host,
-    unrecorded_data,
 )
 from node.state.resources.volumes import (
     SHARED_SETTING,
@@ -40,6 +38,7 @@ from node.state.resources.volumes import (
     local_data,
     local_folders,
     local_volumes,
+    overlap,
     overlapping_keys,
     shared_folders,
     sources_of,
@@ -48,6 +47,7 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
+from node.state.rules.unrecorded_data import may_lack_records, unrecorded_data
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -102,8 +102,8 @@ class UnknownHome(Filter):
     """Excludes all hosts, since feature level 4 may have erased the record of where `owner` has its data `name`."""
 
     remedy = (
-        "release 0.4 has kept no record of that data: compare the copies in `node volume ls`, and choose a host with"
-        " `node compose up --on`; after `node upgrade --finish`, scaling its owner also finds a single copy"
+        "release 0.4 has kept no record of that data: choose a host with `node compose up --on`, or run"
+        " `node upgrade --finish`, after which the leader searches all hosts"
     )
     name: str
     owner: str
@@ -263,8 +263,9 @@ class VolumeHomes:
         It applies to all users of that name, since the owner would follow them to an empty copy. A pin is the user's
         word on where the data is.
         """
-        names = () if names_host(launches) or not follows_data(launches) else self._names(launches)
-        for name in (each for each in names if not self._own(each, service_id)):
+        if not may_lack_records(self._state) or names_host(launches) or not follows_data(launches):
+            return ()
+        for name in (each for each in self._names(launches) if not self._own(each, service_id)):
             if name not in self._unknown_homes:
                 self._unknown_homes[name] = self._find_unknown_home(name)
             if found := self._unknown_homes[name]:
@@ -388,19 +389,20 @@ class VolumeHomes:
                 yield SeveralCopies(name, hosts)
 
     def _find_unknown_home(self, name: str) -> UnknownHome | None:
-        """Return a filter if a service without containers has used a volume, and nothing tells on which host.
-
-        Feature level 4 records only the last user of a copy, so a volume is located if all its users follow it.
-        """
-        users = set[int]().union(*self._copies.users(name).values())
-        if users and all(is_follower(self._state, user) for user in users):
-            return None
-        for service in filter(may_lack_records, self._users.get(name, ())):
-            is_idle = not self._allocations.by_service.get(service.id)
-            is_lost = is_idle and name in unrecorded_data(self._state, service, self._copies.records)
-            if is_lost and follows_data(_launches(service)) and not self._was_given_up(service):
-                return UnknownHome(name, path_of(self._state, service.id))
+        """Return a filter if a service has used data that overlaps `name`, and nothing tells on which host."""
+        users = (service for key in _keys_of_users(name) for service in self._users.get(key, ()))
+        for service in () if self._is_located(name) else filter(lambda each: follows_data(_launches(each)), users):
+            rows = self._allocations.by_service.get(service.id, {}).values()
+            for data in unrecorded_data(self._state, service, rows, self._copies.records):
+                is_lost = overlap(name, data.name) and not data.known and not self._is_located(data.name)
+                if is_lost and not self._was_given_up(service):
+                    return UnknownHome(data.name, path_of(self._state, service.id))
         return None
+
+    def _is_located(self, name: str) -> bool:
+        """Feature level 4 records only the last user of a copy, so a volume is located if all its users follow it."""
+        users = set[int]().union(*self._copies.users(name).values())
+        return bool(users) and all(is_follower(self._state, user) for user in users)
 
     def _was_given_up(self, service: Service) -> bool:
         """Whether a user has removed the host of a service's last container."""

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import LaunchConfig, State
+from node.model import LaunchConfig, Sidekick, State
 from node.state import apply
 from node.state.launch_history import MAX_VERSIONS
 from node.state.protection import is_harmless
@@ -95,20 +95,28 @@ def test_data_that_was_given_up_with_one_host_is_awaited_on_the_next() -> None:
     assert hosts(after(state, DOWN, c.ForgetVolume(host_id=2, name="db"), UP)) == []
 
 
-def test_stopped_service_from_level_4_starts_empty_once_its_host_is_given_up() -> None:
-    state = replace(after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN), containers={})
-    assert hosts(after(state, RAISE, CLOSE, c.RemoveHost(id=1, lose_data=True), UP)) == [2]
-
-
 def test_no_other_user_of_a_forgotten_volume_leads_its_owner_to_an_empty_copy() -> None:
     state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"), UP)
     assert hosts(after(with_service(state, "other", scale=1, launch=DB))) == []
 
 
-def test_host_with_only_a_former_volume_does_not_take_the_current_one_along() -> None:
+@pytest.mark.parametrize("folder", ["/srv", "/srv/db/wal"])
+def test_user_of_a_folder_above_or_below_a_forgotten_one_waits_too(folder: str) -> None:
+    state = after(replace(shop(scale=1, launch=launch(data_volumes=("/srv/db:/data",))), feature_level=4), DOWN)
+    state = after(state, c.ForgetVolume(host_id=1, name="/srv/db"))
+    assert hosts(after(with_service(state, "other", scale=1, launch=launch(data_volumes=(f"{folder}:/x",))))) == []
+
+
+def test_rollback_waits_for_a_volume_that_was_forgotten() -> None:
     state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"))
-    state = replace(state, hosts=state.hosts | {2: replace(state.hosts[2], volumes=(("former", 1),), state="inactive")})
-    assert hosts(after(state, RAISE, c.RemoveHost(id=2, lose_data=True), UP)) == []
+    state = after(state, c.UpgradeService(id=1, launch=launch(), abandon_data=True), c.FinishUpgrade(id=1), UP)
+    state = after(state, c.UpgradeService(id=1, launch=DB))
+    assert not any(row.launch.data_volumes for row in state.containers.values() if row.removed is None)
+
+
+def test_volume_of_a_sidekick_is_awaited_even_if_the_primary_has_never_run() -> None:
+    older = replace(shop(scale=0, sidekicks=(Sidekick(name="db", launch=DB),)), feature_level=4)
+    assert hosts(after(replace(older, services={1: replace(older.services[1], create_index=1)}), UP)) == []
 
 
 def test_data_that_no_version_has_used_is_not_awaited() -> None:
@@ -125,18 +133,6 @@ def test_data_of_an_earlier_version_is_awaited_even_if_the_history_lacks_that_ve
     for number in range(upgrades):
         state = after(state, c.UpgradeService(id=1, launch=replace(DB, command=(str(number),))), c.FinishUpgrade(id=1))
     assert hosts(after(state, UP)) == []
-
-
-@pytest.mark.parametrize(
-    "loss",
-    [
-        (DOWN, c.ForgetVolume(host_id=1, name="db"), c.DeactivateService(id=1)),
-        (c.DeactivateService(id=1), CLOSE, c.RemoveHost(id=1, lose_data=True)),
-    ],
-)
-def test_data_that_a_user_gives_up_at_level_5_is_not_awaited(loss: tuple[c.SingleCommand, ...]) -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), RAISE, *loss)
-    assert len(hosts(after(replace(state, containers={}), UP, c.ActivateService(id=1)))) == 1
 
 
 @pytest.mark.parametrize("finish", [(), (RAISE,)])

@@ -26,7 +26,7 @@ from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
 from node.state.rules.disposable_providers import endangers_data, explain_suspension, level_blockers
-from node.state.rules.untracked_data import explain_untracked, find_unlisted_data
+from node.state.rules.untracked_data import explain_untracked, find_untracked_data
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
@@ -372,7 +372,7 @@ def problems_of_untracked_data(state: State) -> Iterator[Problem | None]:
             advice=advice,
         )
 
-    for use in (yield from find_unlisted_data(state)):
+    for use in (yield from find_untracked_data(state)):
         yield warning(use.owner, *explain_untracked(state, use))
 
 

@@ -1,0 +1,104 @@
+"""Finds the volumes and folders whose records feature level 4 may have erased. Pure.
+
+Once the level has risen, the leader asks all hosts for that data and records the copies that exist. Until then the
+scheduler, the API and the removal of hosts treat it as data that any host may have.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+from node.commands import RecordFoundCopies
+from node.model import Container, Host, LaunchVersion, Service, State
+from node.state.launch_history import versions_of
+from node.state.resources.neighbours import path_of
+from node.state.resources.volume_copies import HostRecords, RecordIndex, data_of, own_copies, requested_host
+from node.state.resources.volumes import is_within, shared_folders, writable_sources
+from node.state.rules.affinity import is_global
+from node.state.rules.single_writer import has_data_per_host
+from node.state.units import launches_of
+from node.steps import Steps
+
+ROWS_PER_STEP = 1000
+"""Most containers that a scan passes over before it lets other tasks run."""
+
+
+class UnrecordedData(NamedTuple):
+    """A volume or folder of which a service may have left copies that no record lists."""
+
+    service: Service
+    name: str
+    known: frozenset[int]
+    """The ids of the hosts with the service's recorded copies; empty unless it has data per host."""
+
+    def may_be_on(self, host: Host) -> bool:
+        """Whether `host` may have one of the unrecorded copies."""
+        requested = requested_host(launches_of(self.service.launch, self.service.sidekicks))
+        is_candidate = host.removed is None and host.environment_id == self.service.environment_id
+        return is_candidate and host.id not in self.known and requested in (None, host.id)
+
+
+def may_lack_records(state: State) -> bool:
+    """Whether the hosts have yet to be searched for the data whose records feature level 4 has erased."""
+    return state.feature_level < 5 or state.cluster.awaits_data_search
+
+
+def unrecorded_data(
+    state: State, service: Service, rows: Collection[Container], records: Iterable[HostRecords]
+) -> list[UnrecordedData]:
+    """Return the data that a service has used, and that is on no known host or may be on further hosts.
+
+    `rows` are the service's containers. The result is empty unless the state `may_lack_records`.
+    """
+    if not may_lack_records(state) or service.create_index == 0 or service.removed is not None:
+        return []
+    shared = shared_folders(state.settings)
+    names = {name for name in _used_data(service, is_idle=not rows) if not is_within(name, shared)}
+    if not names:
+        return []
+    launches, own = launches_of(service.launch, service.sidekicks), own_copies(service, names, rows, records)
+    is_per_host = is_global(service.launch.labels) or has_data_per_host(launches, path_of(state, service.id))
+    found = (UnrecordedData(service, name, frozenset(own.get(name, ()))) for name in sorted(names))
+    return [each for each in found if is_per_host or not each.known]
+
+
+def _used_data(service: Service, *, is_idle: bool) -> Iterator[str]:
+    """Yield the volumes and folders of each version that has run; for a global service, only those that it writes to.
+
+    The history is limited, and does not show the start of only a sidekick. In those cases the current version counts
+    too, unless the service has containers: a running upgrade must not wait for a volume that it adds.
+    """
+    versions = versions_of(service)
+    used: list[Service | LaunchVersion] = [each for each in versions if not each.never_ran]
+    if is_idle and (service.sidekicks or len(versions) != versions[-1].number):
+        used.append(service)
+    for version in used:
+        written = writable_sources(launches_of(version.launch, version.sidekicks))
+        yield from (name for name in data_of(version) if name in written or not is_global(version.launch.labels))
+
+
+def find_unrecorded_data(state: State) -> Steps[list[UnrecordedData]]:
+    """Return the `unrecorded_data` of all services. Yields to let other tasks run."""
+    if not may_lack_records(state):
+        return []
+    rows, index, found = defaultdict[int | None, list[Container]](list), RecordIndex(), list[UnrecordedData]()
+    for number, row in enumerate(state.containers.values(), 1):
+        if row.removed is None:
+            rows[row.service_id].append(row)
+        if number % ROWS_PER_STEP == 0:
+            yield
+    for service in state.services.values():
+        found += unrecorded_data(state, service, rows[service.id], index.of_environment(state, service.environment_id))
+        yield
+    return found
+
+
+def plan_record(data: UnrecordedData, holders: Iterable[HostRecords]) -> RecordFoundCopies | None:
+    """Return the command that records the copies of `data` that the `holders` have reported; None if none is new.
+
+    Level 4 records only the last user of a copy. So if a service has no known copy, any copy may be its own, and the
+    scheduler leaves the choice between several to a user. Otherwise the service takes none that others have left.
+    """
+    candidates = (each for each in holders if data.may_be_on(each.host))
+    host_ids = tuple(sorted(each.host.id for each in candidates if not (data.known and data.name in each.owners)))
+    return RecordFoundCopies(service_id=data.service.id, name=data.name, host_ids=host_ids) if host_ids else None

@@ -1,0 +1,118 @@
+"""After the feature level has risen, the hosts' records list each copy of a service's data that level 4 has erased."""
+
+import pytest
+import trio
+from msgspec.structs import replace
+from trio.testing import MockClock
+
+from node import commands as c
+from node.capabilities.volumes.data_search import NAMES_PER_REQUEST, RETRY_INTERVAL, DataSearch
+from node.model import State
+from node.model.hosts import DATA_SEARCH_LABEL
+from node.ports import EngineVolume
+from node.state.resources.volume_limits import MAX_VOLUME_USES
+from node.state.rules.affinity import pinned_to
+from tests.fakes.states import done, launch, node_id, with_service
+from tests.node.api.test_data_rules import DOWN, OLDER, PER_HOST, forgotten, running, scale_up, stopped, upgrade
+from tests.node.api.test_existing_volumes import GLOBAL, PROJECT, Site
+from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after
+from tests.node.state.rules.test_requested_hosts import RAISE, UP
+
+
+def search_of(site: Site) -> DataSearch:
+    site.replica.apply(RAISE)
+    return DataSearch(site.replica, site.inventory(node_id(1)))
+
+
+def without_records(state: State, *holders: int) -> Site:
+    return Site(*holders, state=replace(state, hosts={at: replace(row, volumes=()) for at, row in state.hosts.items()}))
+
+
+def records(site: Site) -> list[int]:
+    return [host.id for host in site.replica.state.hosts.values() if ("db", 1) in host.volumes]
+
+
+@pytest.mark.parametrize(("holders", "placed"), [((), [1]), ((3,), [3]), ((2, 3), [])])
+async def test_waiting_service_starts_unless_there_is_a_choice(holders: tuple[int, ...], placed: list[int]) -> None:
+    site = without_records(done(stopped(4), UP), *holders)
+    search = search_of(site)
+    assert site.placed_on() == []
+    assert (await search.attempt(), site.placed_on(), records(site)) == (None, placed, list(holders))
+
+
+@pytest.mark.parametrize("pin", [1, 2])
+async def test_pin_chooses_between_a_forgotten_copy_and_that_of_a_visitor(pin: int) -> None:
+    site = forgotten(done(stopped(4), UP))
+    assert (await search_of(site).attempt(), site.placed_on()) == (None, [])
+    assert (await upgrade(site, {"labels": pinned_to(f"h{pin}", {})}), site.placed_on()) == (202, [pin])
+
+
+async def test_each_copy_of_a_service_with_data_per_host_is_found() -> None:
+    state = after(running(labels=PER_HOST), CLOSE, c.UpdateService(id=1, scale=2), DOWN, OPEN)
+    site = Site(1, 2, state=after(state, c.ForgetVolume(host_id=1, name="db"), CLOSE))
+    assert "db (shop/web, if it has run there)" in str((await site.client.delete(f"{PROJECT}/hosts/1h1")).body)
+    await search_of(site).attempt()
+    assert "db (shop/web)" in str((await site.client.delete(f"{PROJECT}/hosts/1h1")).body)
+    site.replica.apply(OPEN)
+    assert ((await scale_up(site, 2)).status, site.placed_on()) == (200, [1, 2])
+
+
+async def test_volume_of_an_earlier_version_is_found_for_a_rollback() -> None:
+    state = after(stopped(4), c.UpgradeService(id=1, launch=launch(), abandon_data=True), c.FinishUpgrade(id=1), UP)
+    site = without_records(state, 3)
+    await search_of(site).attempt()
+    assert records(site) == [3]
+
+
+@pytest.mark.parametrize(("mount", "recorded"), [("db:/data", [3]), ("db:/data:ro", [])])
+async def test_copy_that_a_global_writer_has_left_is_found(mount: str, recorded: list[int]) -> None:
+    state = done(OLDER, c.SetHostState(id=3, state="inactive"))
+    site = Site(1, 2, 3, state=after(with_service(state, launch=launch(data_volumes=(mount,), labels=GLOBAL))))
+    await search_of(site).attempt()
+    assert records(site) == recorded
+
+
+@pytest.mark.parametrize("state", [running(), stopped(4), after(running(requested_host_id=1), DOWN)])
+async def test_stale_copy_of_data_with_a_known_home_is_not_recorded(state: State) -> None:
+    site = Site(1, 3, state=state)
+    assert (await search_of(site).attempt(), 3 in records(site)) == (None, False)
+
+
+async def test_services_beyond_one_request_are_searched_for() -> None:
+    state = stopped(4)
+    for number in range(NAMES_PER_REQUEST // 50 + 1):
+        mounts = tuple(f"v{number}-{each}:/{each}" for each in range(50))
+        state = with_service(state, f"s{number}", scale=1, launch=launch(data_volumes=mounts))
+    state = after(after(state), *(c.UpdateService(id=each, scale=0) for each in state.services))
+    site, names = without_records(state), [name for host in state.hosts.values() for name, _ in host.volumes]
+    site.engines[node_id(3)].named_volumes = {name: EngineVolume(name, True) for name in names}
+    await search_of(site).attempt()
+    assert len(site.replica.state.hosts[3].volumes) == len(names) > NAMES_PER_REQUEST
+
+
+async def test_full_host_keeps_the_search_unfinished() -> None:
+    state = after(stopped(4), c.ForgetVolume(host_id=1, name="db"), UP)
+    full = replace(state.hosts[3], volumes=tuple((f"v{each}", 0) for each in range(MAX_VOLUME_USES)))
+    site = Site(3, state=replace(state, hosts=state.hosts | {3: full}))
+    assert ("h3 is at its limit" in str(await search_of(site).attempt()), site.placed_on()) == (True, [])
+
+
+async def test_search_waits_for_a_silent_host_even_if_that_is_optional(autojump_clock: MockClock) -> None:
+    state = done(stopped(4), c.UpdateHost(id=3, labels={DATA_SEARCH_LABEL: "optional"}))
+    site = without_records(done(state, UP), 2, 3)
+    search, engine = search_of(site), site.engines.pop(node_id(3))
+    async with trio.open_nursery() as nursery:
+        await nursery.start(search.run)
+        await trio.sleep(3 * RETRY_INTERVAL)
+        assert ("no answer from h3" in str(search.part.alarms()), records(site), site.placed_on()) == (True, [], [])
+        site.engines[node_id(3)] = engine
+        await trio.sleep(2 * RETRY_INTERVAL)
+        nursery.cancel_scope.cancel()
+    assert (search.part.alarms(), records(site), site.replica.state.cluster.awaits_data_search) == ((), [2, 3], False)
+
+
+async def test_empty_folder_is_no_copy() -> None:
+    site = without_records(done(after(running("/srv/db:/data"), DOWN), UP))
+    site.engines[node_id(2)].folders["/srv/db"] = False
+    site.engines[node_id(3)].folders["/srv/db"] = True
+    assert (await search_of(site).attempt(), site.placed_on()) == (None, [3])
