@@ -99,7 +99,9 @@ def check_no_untracked_data(state: State, host: Host) -> Steps[None]:
     uses = yield from find_unlisted_data(state)
     if any(each.may_be_on(host) for each in uses):
         data = abbreviate(describe_host_data(state, host, uses), MAX_NAMED)
-        safe = "see `node problems`, and `docker volume ls` there"
+        safe = "see `node problems`"
+        if all(each.unrecorded for each in uses if each.may_be_on(host)):
+            safe = "to find out, run `node upgrade --finish`, after which the leader searches all hosts"
         message = f"only {host.name} has {data}: {safe}; to give up what has no backup, add loseData=true"
         raise RefusedError("Conflict", message, "loseData")
 

@@ -464,7 +464,8 @@ def test_database_finds_the_copy_that_the_previous_release_forgot(previous: Inst
         assert refusal in database.compose("scale db=1", db=SERVER).stderr, f"it runs on {database.home()}, not {home}"
         installed.upgrade("h1", "--finish").check_returncode()
         eventually(lambda: "older_data (older/db)" in _removal_error(installed, home), "the copy is recorded")
-        assert "one of several copies of older_data" in database.compose("scale db=1", db=SERVER).stderr
+        waiting = database.compose("scale db=1 --wait-timeout 10", db=SERVER)
+        assert (waiting.returncode != 0, "one of several copies of older_data" in waiting.stderr) == (True, True)
         database.compose(f"up -d --on {home}", db=SERVER | {"scale": 1}).check_returncode()
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"

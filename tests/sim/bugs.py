@@ -1775,8 +1775,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "search after level 4 passes over a copy that a visitor has taken",
         "node.state.rules.unrecorded_data",
-        "not (data.known and data.name in each.owners)",
-        "data.name not in each.owners",
+        "listed if data.known else ()",
+        "listed",
         ("services",),
     ),
     Bug(

@@ -21,7 +21,6 @@ from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
-from node.state.resources.volume_copies import HostRecords
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, without_volumes
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.unrecorded_data import find_unrecorded_data, plan_record
@@ -777,9 +776,9 @@ class ServicesStory:
         await require_waiting()
         self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
         await require_waiting()
-        holders = [HostRecords(world.state.hosts[each]) for each in (home, visited)]
+        holders = [world.state.hosts[each] for each in (home, visited)]
         for data in (each for each in finish(find_unrecorded_data(world.state)) if each.name == "kept"):
-            if command := plan_record(data, holders):
+            if command := plan_record(data, holders, [visited]):
                 self._ask(command)
         self._ask(c.FinishDataSearch())
         await require_waiting()  # Either copy may be its own.

@@ -1,6 +1,6 @@
 """Searches all hosts once, after the feature level has risen to 5, for the data whose records level 4 has erased.
 
-The copies that exist are recorded as data that their services have left, so the usual rules apply to them from then on.
+The copies that exist are recorded as data that was left on their hosts, so the usual rules apply to them from then on.
 """
 
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from node.parts import Part
 from node.ports import Replica, Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.resources.volume_copies import RecordIndex
+from node.state.resources.volume_copies import find_copies
 from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_record
 
 RETRY_INTERVAL = 10.0
@@ -70,7 +70,8 @@ class DataSearch:
     ) -> str | None:
         """Nothing is recorded unless all hosts answer: a single known copy would count as the only one."""
         members = (each for each in state.hosts.values() if each.environment_id == environment_id)
-        hosts, records = [each for each in members if each.removed is None and not each.is_placeholder], RecordIndex()
+        hosts = [each for each in members if each.removed is None and not each.is_placeholder]
+        listed = await in_slices(find_copies(state, environment_id))
         for start in range(0, len(wanted), NAMES_PER_REQUEST):
             batch = wanted[start : start + NAMES_PER_REQUEST]
             replies = await self.inventory.find(hosts, {each.name for each in batch})
@@ -78,7 +79,7 @@ class DataSearch:
                 return f"no answer from {abbreviate(silent, MAX_NAMED_HOSTS)}; see `node host ls`"
             for data in batch:
                 copies = ((host, replies[host.id].get(data.name)) for host in hosts)
-                holders = [records.of_host(host) for host, copy in copies if copy and copy.size_bytes != 0]
-                if command := plan_record(data, holders):
+                holders = [host for host, copy in copies if copy and copy.size_bytes != 0]
+                if command := plan_record(data, holders, listed.get(data.name, ())):
                     await self.replica.submit(command)
         return None

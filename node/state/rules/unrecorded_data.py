@@ -14,7 +14,7 @@ from node.state.launch_history import versions_of
 from node.state.resources.neighbours import path_of
 from node.state.resources.volume_copies import HostRecords, RecordIndex, data_of, own_copies, requested_host
 from node.state.resources.volumes import is_within, shared_folders, writable_sources
-from node.state.rules.affinity import is_global
+from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.single_writer import has_data_per_host
 from node.state.units import launches_of
 from node.steps import Steps
@@ -32,10 +32,15 @@ class UnrecordedData(NamedTuple):
     """The ids of the hosts with the service's recorded copies; empty unless it has data per host."""
 
     def may_be_on(self, host: Host) -> bool:
-        """Whether `host` may have one of the unrecorded copies."""
-        requested = requested_host(launches_of(self.service.launch, self.service.sidekicks))
-        is_candidate = host.removed is None and host.environment_id == self.service.environment_id
-        return is_candidate and host.id not in self.known and requested in (None, host.id)
+        """Whether `host` may have one of the unrecorded copies.
+
+        Host rules count only if some copies are `known`: otherwise they may have changed since the service last ran.
+        """
+        launches = launches_of(self.service.launch, self.service.sidekicks)
+        if host.removed is not None or host.environment_id != self.service.environment_id or host.id in self.known:
+            return False
+        is_allowed = not self.known or all(allows_host(each.labels, host.rule_labels) for each in launches)
+        return is_allowed and requested_host(launches) in (None, host.id)
 
 
 def may_lack_records(state: State) -> bool:
@@ -93,12 +98,15 @@ def find_unrecorded_data(state: State) -> Steps[list[UnrecordedData]]:
     return found
 
 
-def plan_record(data: UnrecordedData, holders: Iterable[HostRecords]) -> RecordFoundCopies | None:
+def plan_record(data: UnrecordedData, holders: Iterable[Host], listed: Collection[int]) -> RecordFoundCopies | None:
     """Return the command that records the copies of `data` that the `holders` have reported; None if none is new.
 
+    `listed` are the ids of the hosts whose copy has a record or a container.
+
     Level 4 records only the last user of a copy. So if a service has no known copy, any copy may be its own, and the
-    scheduler leaves the choice between several to a user. Otherwise the service takes none that others have left.
+    scheduler leaves the choice between several to a user. Otherwise only unlisted copies are recorded, and without an
+    owner, so that no replica prefers one to a known copy. A global service has no such choice, and so owns them.
     """
-    candidates = (each for each in holders if data.may_be_on(each.host))
-    host_ids = tuple(sorted(each.host.id for each in candidates if not (data.known and data.name in each.owners)))
-    return RecordFoundCopies(service_id=data.service.id, name=data.name, host_ids=host_ids) if host_ids else None
+    host_ids = {host.id for host in holders if data.may_be_on(host)}.difference(listed if data.known else ())
+    owner = data.service.id if not data.known or is_global(data.service.launch.labels) else 0
+    return RecordFoundCopies(service_id=owner, name=data.name, host_ids=tuple(sorted(host_ids))) if host_ids else None

@@ -403,15 +403,15 @@ def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
 @handles(RecordFoundCopies)
 def record_found_copies(txn: Txn, command: RecordFoundCopies) -> Done:
     """Record copies as if a container of the service had left them. Outdated and incomplete copies are skipped."""
-    service, name = txn.table(Service).get(command.service_id), command.name
-    if service is None or not 0 < len(name) <= MAX_NAME:
-        raise RefusedError("InvalidOption", "expected a service, and a volume or folder")
-    is_everywhere = is_global_service(txn.view(), service.id)
-    for row in [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]:
-        if row.environment_id == service.environment_id and not blocking_claim(row, [name], "container"):
-            check_room(txn.view(), txn.allocations, row, [name], service.id)
-            txn.put(record_uses(txn.view(), row, service.id, [name], {name}, is_everywhere=is_everywhere))
-    return Done("service", service.id)
+    owner, name = command.service_id, command.name
+    rows = [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
+    if not rows or not 0 < len(name) <= MAX_NAME or (owner and owner not in txn.table(Service)):
+        raise RefusedError("InvalidOption", "expected hosts, a volume or folder, and an existing service or none")
+    is_everywhere = is_global_service(txn.view(), owner)
+    for row in (each for each in rows if not blocking_claim(each, [name], "container")):
+        check_room(txn.view(), txn.allocations, row, [name], owner)
+        txn.put(record_uses(txn.view(), row, owner, [name], {name}, is_everywhere=is_everywhere))
+    return Done("host", rows[0].id)
 
 
 @handles(FinishDataSearch)

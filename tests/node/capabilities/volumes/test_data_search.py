@@ -15,7 +15,8 @@ from node.state.rules.affinity import pinned_to
 from tests.fakes.states import done, launch, node_id, with_service
 from tests.node.api.test_data_rules import DOWN, OLDER, PER_HOST, forgotten, running, scale_up, stopped, upgrade
 from tests.node.api.test_existing_volumes import GLOBAL, PROJECT, Site
-from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after
+from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after, hosts
+from tests.node.plan.leader.services.test_lifecycle import live
 from tests.node.state.rules.test_requested_hosts import RAISE, UP
 
 
@@ -52,9 +53,36 @@ async def test_each_copy_of_a_service_with_data_per_host_is_found() -> None:
     site = Site(1, 2, state=after(state, c.ForgetVolume(host_id=1, name="db"), CLOSE))
     assert "db (shop/web, if it has run there)" in str((await site.client.delete(f"{PROJECT}/hosts/1h1")).body)
     await search_of(site).attempt()
-    assert "db (shop/web)" in str((await site.client.delete(f"{PROJECT}/hosts/1h1")).body)
+    assert "only h1 has db:" in str((await site.client.delete(f"{PROJECT}/hosts/1h1")).body)
     site.replica.apply(OPEN)
     assert ((await scale_up(site, 2)).status, site.placed_on()) == (200, [1, 2])
+
+
+@pytest.mark.parametrize("neighbour", [None, "db:/data:ro"])
+@pytest.mark.parametrize("restart", [(c.SetContainerDesired(id=1, desired="removed", why="test"),), (DOWN, UP)])
+async def test_replica_prefers_its_known_copy(neighbour: str | None, restart: tuple[c.SingleCommand, ...]) -> None:
+    state = after(with_service(done(OLDER, CLOSE), scale=1, launch=launch(data_volumes=("db:/data",), labels=PER_HOST)))
+    assert hosts(state) == [2]
+    if neighbour:
+        state = with_service(state, "reader", launch=launch(data_volumes=(neighbour,), labels=GLOBAL))
+    site = Site(1, 2, 3, state=after(state, OPEN))
+    assert (await search_of(site).attempt(), records(site)) == (None, [])
+    replicas = [row.host_id for row in live(after(site.replica.state, *restart)) if row.service_id == 1]
+    assert replicas == [2]
+
+
+async def test_service_with_a_known_copy_takes_none_that_is_in_use() -> None:
+    config = launch(data_volumes=("db:/data",), labels=PER_HOST)
+    site = Site(1, 2, state=after(with_service(running(labels=PER_HOST), "other", scale=2, launch=config)))
+    assert await search_of(site).attempt() is None
+    assert not any(host.volumes for host in site.replica.state.hosts.values())
+
+
+@pytest.mark.parametrize("labels", [GLOBAL, PER_HOST])
+async def test_host_that_the_rules_exclude_has_no_further_copy(labels: dict[str, str]) -> None:
+    site = Site(1, 3, state=running(labels=pinned_to("h1", labels)))
+    assert "if it has run there" not in str((await site.client.delete(f"{PROJECT}/hosts/1h2")).body)
+    assert (await search_of(site).attempt(), site.replica.state.hosts[3].volumes) == (None, ())
 
 
 async def test_volume_of_an_earlier_version_is_found_for_a_rollback() -> None:
