@@ -181,7 +181,7 @@ class RecordFoundCopies(Command, frozen=True, kw_only=True, forbid_unknown_field
     SINCE = 5
 
     service_id: int
-    """0 if the owner is unknown."""
+    """0 if the owner is unknown. Such copies attract containers last, like those that a global service has left."""
     name: str
     host_ids: tuple[int, ...]
 

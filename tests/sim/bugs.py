@@ -1775,7 +1775,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "search after level 4 passes over a copy that a visitor has taken",
         "node.state.rules.unrecorded_data",
-        "listed if data.known else ()",
+        "listed if has_home else ()",
         "listed",
         ("services",),
     ),

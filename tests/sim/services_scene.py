@@ -778,7 +778,7 @@ class ServicesStory:
         await require_waiting()
         holders = [world.state.hosts[each] for each in (home, visited)]
         for data in (each for each in finish(find_unrecorded_data(world.state)) if each.name == "kept"):
-            if command := plan_record(data, holders, [visited]):
+            if command := plan_record(world.state, data, holders, {visited: {0}}):
                 self._ask(command)
         self._ask(c.FinishDataSearch())
         await require_waiting()  # Either copy may be its own.

@@ -80,6 +80,6 @@ class DataSearch:
             for data in batch:
                 copies = ((host, replies[host.id].get(data.name)) for host in hosts)
                 holders = [host for host, copy in copies if copy and copy.size_bytes != 0]
-                if command := plan_record(data, holders, listed.get(data.name, ())):
+                if command := plan_record(state, data, holders, listed.get(data.name, {})):
                     await self.replica.submit(command)
         return None

@@ -5,14 +5,21 @@ scheduler, the API and the removal of hosts treat it as data that any host may h
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
 from node.commands import RecordFoundCopies
 from node.model import Container, Host, LaunchVersion, Service, State
 from node.state.launch_history import versions_of
 from node.state.resources.neighbours import path_of
-from node.state.resources.volume_copies import HostRecords, RecordIndex, data_of, own_copies, requested_host
+from node.state.resources.volume_copies import (
+    HostRecords,
+    RecordIndex,
+    data_of,
+    is_follower,
+    own_copies,
+    requested_host,
+)
 from node.state.resources.volumes import is_within, shared_folders, writable_sources
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.single_writer import has_data_per_host
@@ -98,15 +105,25 @@ def find_unrecorded_data(state: State) -> Steps[list[UnrecordedData]]:
     return found
 
 
-def plan_record(data: UnrecordedData, holders: Iterable[Host], listed: Collection[int]) -> RecordFoundCopies | None:
+def plan_record(
+    state: State, data: UnrecordedData, holders: Iterable[Host], listed: Mapping[int, Set[int]]
+) -> RecordFoundCopies | None:
     """Return the command that records the copies of `data` that the `holders` have reported; None if none is new.
 
-    `listed` are the ids of the hosts whose copy has a record or a container.
+    `listed` maps the id of each host whose copy has a record or a container to the ids of that copy's users.
 
     Level 4 records only the last user of a copy. So if a service has no known copy, any copy may be its own, and the
     scheduler leaves the choice between several to a user. Otherwise only unlisted copies are recorded, and without an
-    owner, so that no replica prefers one to a known copy. A global service has no such choice, and so owns them.
+    owner, so that they attract containers last. So is data of an earlier version that other services now follow.
+    A global service has no choice of copies, and so owns its further ones.
     """
-    host_ids = {host.id for host in holders if data.may_be_on(host)}.difference(listed if data.known else ())
-    owner = data.service.id if not data.known or is_global(data.service.launch.labels) else 0
+    has_home = bool(data.known) or (data.name not in data_of(data.service) and is_located(state, listed.values()))
+    host_ids = {host.id for host in holders if data.may_be_on(host)}.difference(listed if has_home else ())
+    owner = 0 if has_home and not (data.known and is_global(data.service.launch.labels)) else data.service.id
     return RecordFoundCopies(service_id=owner, name=data.name, host_ids=tuple(sorted(host_ids))) if host_ids else None
+
+
+def is_located(state: State, users_by_copy: Iterable[Set[int]]) -> bool:
+    """Whether some data has users, and all of them are existing services that follow it to its host."""
+    users = set[int]().union(*users_by_copy)
+    return bool(users) and all(is_follower(state, user) for user in users)

@@ -407,7 +407,7 @@ def record_found_copies(txn: Txn, command: RecordFoundCopies) -> Done:
     rows = [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
     if not rows or not 0 < len(name) <= MAX_NAME or (owner and owner not in txn.table(Service)):
         raise RefusedError("InvalidOption", "expected hosts, a volume or folder, and an existing service or none")
-    is_everywhere = is_global_service(txn.view(), owner)
+    is_everywhere = not owner or is_global_service(txn.view(), owner)
     for row in (each for each in rows if not blocking_claim(each, [name], "container")):
         check_room(txn.view(), txn.allocations, row, [name], owner)
         txn.put(record_uses(txn.view(), row, owner, [name], {name}, is_everywhere=is_everywhere))

@@ -25,7 +25,6 @@ from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_copies import (
     follows_data,
-    is_follower,
     left_by,
     names_host,
     requested_host,
@@ -47,7 +46,7 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
-from node.state.rules.unrecorded_data import may_lack_records, unrecorded_data
+from node.state.rules.unrecorded_data import is_located, may_lack_records, unrecorded_data
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -401,8 +400,7 @@ class VolumeHomes:
 
     def _is_located(self, name: str) -> bool:
         """Feature level 4 records only the last user of a copy, so a volume is located if all its users follow it."""
-        users = set[int]().union(*self._copies.users(name).values())
-        return bool(users) and all(is_follower(self._state, user) for user in users)
+        return is_located(self._state, self._copies.users(name).values())
 
     def _was_given_up(self, service: Service) -> bool:
         """Whether a user has removed the host of a service's last container."""

@@ -71,6 +71,26 @@ async def test_replica_prefers_its_known_copy(neighbour: str | None, restart: tu
     assert replicas == [2]
 
 
+@pytest.mark.parametrize(("mount", "next_mount"), [("db:/data", "db:/data"), ("/srv/db:/data", "/srv/db/pub:/data:ro")])
+async def test_new_service_prefers_a_known_copy_to_one_without_an_owner(mount: str, next_mount: str) -> None:
+    state = with_service(done(OLDER, CLOSE), scale=1, launch=launch(data_volumes=(mount,), labels=PER_HOST))
+    site = Site(1, 2, state=after(state, OPEN, DOWN))
+    site.engines[node_id(1)].folders["/srv/db"] = True
+    await search_of(site).attempt()
+    assert [bool(host.volumes) for host in site.replica.state.hosts.values()] == [True, True, False]
+    config = launch(data_volumes=(next_mount,), labels=PER_HOST)
+    assert hosts(after(with_service(site.replica.state, "next", scale=1, launch=config))) == [2]
+
+
+async def test_earlier_version_of_a_neighbour_gives_a_service_no_second_home() -> None:
+    config = launch(data_volumes=("db:/data",))
+    state = after(with_service(done(OLDER, CLOSE), scale=1, launch=config), OPEN, DOWN)
+    state = after(state, c.UpgradeService(id=1, launch=launch(), abandon_data=True), c.FinishUpgrade(id=1))
+    state = after(with_service(state, "db", scale=1, launch=config), c.UpdateService(id=2, scale=0))
+    site = Site(1, 2, state=after(state, c.UpdateService(id=2, scale=1)))
+    assert (await search_of(site).attempt(), records(site), site.placed_on()) == (None, [], [2])
+
+
 async def test_service_with_a_known_copy_takes_none_that_is_in_use() -> None:
     config = launch(data_volumes=("db:/data",), labels=PER_HOST)
     site = Site(1, 2, state=after(with_service(running(labels=PER_HOST), "other", scale=2, launch=config)))
