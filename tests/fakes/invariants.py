@@ -13,6 +13,7 @@ from node.state.indexes import indexes_of
 from node.state.launch_history import MAX_VERSIONS, versions_of
 from node.state.resources.addresses import parse_subnet
 from node.state.resources.ports import HostPorts
+from node.state.site_access import active_provider
 from node.state.tables.accounts import PROVIDER_SETTING
 from node.state.tables.members import find_account
 
@@ -202,13 +203,24 @@ def _check_access(state: State) -> None:
             assert account is not None
             assert owned.removed is not None or account.removed is None
     if state.settings.get(PROVIDER_SETTING) is not None:
-        assert any(_can_administer(state, row) for row in state.passwords.values()), "no administrator can log in"
+        assert has_local_administrator(state) or _has_external_administrator(state), "no administrator can log in"
 
 
-def _can_administer(state: State, password: Password) -> bool:
-    account = find_account(state, password.account_id)
-    is_up = account is not None and account.state == "active" and account.kind == "admin"
-    return is_up and password.state == "active"
+def has_local_administrator(state: State) -> bool:
+    """Whether an administrator can log in with a password that the cluster stores."""
+    return any(_is_administrator(state, row.account_id) for row in state.passwords.values() if row.state == "active")
+
+
+def _has_external_administrator(state: State) -> bool:
+    """A cluster that goes from open access straight to a login provider has no other."""
+    provider = active_provider(state)
+    accounts = (row for row in state.external_accounts.values() if provider and row.realm == provider.realm)
+    return any(_is_administrator(state, row.id) for row in accounts)
+
+
+def _is_administrator(state: State, account_id: int) -> bool:
+    account = find_account(state, account_id)
+    return account is not None and account.state == "active" and account.kind == "admin"
 
 
 def _check_events(state: State) -> None:

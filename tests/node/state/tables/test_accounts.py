@@ -8,7 +8,7 @@ import pytest
 from node import commands as c
 from node.auth.sessions import SESSION_MS, Session, account_of
 from node.commands import AnyCommand
-from node.model import MemberRole, Refused, State
+from node.model import ExternalIdentity, MemberRole, Refused, State
 from node.state import apply, decode_state
 from node.state.tables.accounts import MAX_PREFERENCES, MAX_REVOKED_SESSIONS, PROVIDER_SETTING
 from node.state.tables.members import all_accounts, find_account, is_member, roles_in
@@ -82,6 +82,16 @@ def test_last_administrator_cannot_be_taken_away_while_access_is_controlled() ->
     state = with_account(state, kind="admin")
     assert done(state, c.SetAccountState(id=1, state="inactive")).accounts[1].state == "inactive"
     assert refusal(state, c.SetAccountState(id=1, state="removed")).code == "Conflict"
+
+
+@pytest.mark.parametrize("has_local", [False, True])
+def test_provider_needs_no_local_administrator_but_keeps_the_last_one(has_local: bool) -> None:
+    state = done(found(), ENABLE) if has_local else found()
+    state = done(state, c.DraftProvider(uuid="p", kind="githubconfig", settings="{}", realm="a"))
+    person = ExternalIdentity(type="github_user", id="1")
+    state = done(state, c.AdmitPerson(uuid="a", provider_id=1, identity=person, valid_ms=10**9, sets_up=True))
+    last = 1 if has_local else max(state.external_accounts)
+    assert "last administrator" in refusal(state, c.SetAccountState(id=last, state="inactive")).message
 
 
 def test_logins_are_unique_without_case_and_free_again_after_removal() -> None:
