@@ -138,6 +138,8 @@ class NoOrchestrator:
         raise OrchestratorError("nothing is set up on this host")
 
 
+NO_NODE = NodeId("no such node")
+"""The id of no host, not even in the simulator, whose senseless fields include the empty string."""
 CLOSED_PORT = 9
 """The only port at which containers refuse connections."""
 SILENT_PORT = 13
@@ -165,7 +167,7 @@ class IdleBalancers:
 
 def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
     """Return the parts of a node that no host answers, with stand-ins for those that would run a program."""
-    me, engine, link = replica.consensus.node, MemoryEngine(replica.now_ms), LoopbackLink(NodeId(""))
+    me, engine, link = replica.consensus.node, MemoryEngine(replica.now_ms), LoopbackLink(NO_NODE)
 
     return {
         "alerts": SendsNothing(),
@@ -187,7 +189,7 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "restored": RestoredHosts(me, replica, engine, link, run_here),
         "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
         "usages": HostUsageCache(Machine(), link, replica.now_ms),
-        "volumes": VolumeInventory(replica, engine, EmptyHostsLink(NodeId(""))),
+        "volumes": VolumeInventory(replica, engine, EmptyHostsLink(NO_NODE)),
         "wheels": WheelStore(Path(os.devnull), link, run_here),
     }
 
