@@ -24,6 +24,7 @@ from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_copies import (
+    data_of,
     follows_data,
     left_by,
     names_host,
@@ -39,6 +40,7 @@ from node.state.resources.volumes import (
     local_volumes,
     overlap,
     overlapping_keys,
+    parent_folders,
     shared_folders,
     sources_of,
     writable_sources,
@@ -226,7 +228,7 @@ class VolumeHomes:
         if not spreads:
             known = {name: self._best(name, homes, service_id) for name, homes in known.items()}
             if known.keys().isdisjoint(name for each in launches for name in local_data(each)):
-                known = {name: self._copies.nearest_to_writers(name, homes) for name, homes in known.items()}
+                known = {name: self._copies.nearest_to_writers(self._judged_as(name), known[name]) for name in known}
         choices = self._first_choices(launches, known, service_id) if spreads else known
         found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
         for name, homes in known.items():
@@ -380,12 +382,24 @@ class VolumeHomes:
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
             if self._own(name, service_id) and len(best[name]) <= self._replicas(service_id):
                 continue
-            hosts = best[name]
-            may_return = name in written and (name in self._left_behind or self._copies.unclaimed(name))
-            if not may_return and self._is_kept_per_host(name):
-                hosts -= hosts.intersection(*self._copies.hosts_by_user(name).values())
+            hosts, data = best[name], self._judged_as(name)
+            may_return = name in written and (data in self._left_behind or self._copies.unclaimed(data))
+            if not may_return and self._is_kept_per_host(data):
+                hosts -= hosts.intersection(*self._copies.hosts_by_user(data).values())
             if hosts:
-                yield SeveralCopies(name, hosts)
+                yield SeveralCopies(data, hosts)
+
+    def _judged_as(self, name: str) -> str:
+        """Return the data whose users decide between the homes of `name`.
+
+        For a new folder that is the nearest one above it, or else one below it, of which there are several copies.
+        """
+        if not is_folder(name) or self._holders((name,)):
+            return name
+        users = self._users.get(f"{name}/", ())[:MAX_LINKED]
+        below = (each for user in users for each in data_of(user) if overlap(name, each))
+        related = chain(reversed(parent_folders(name)), below)
+        return next((each for each in related if len(self._holders((each,))) > 1), name)
 
     def _find_unknown_home(self, name: str) -> UnknownHome | None:
         """Return a filter if a service has used data that overlaps `name`, and nothing tells on which host."""

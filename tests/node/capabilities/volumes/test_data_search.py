@@ -164,3 +164,20 @@ async def test_empty_folder_is_no_copy() -> None:
     site.engines[node_id(2)].folders["/srv/db"] = False
     site.engines[node_id(3)].folders["/srv/db"] = True
     assert (await search_of(site).attempt(), site.placed_on()) == (None, [3])
+
+
+@pytest.mark.parametrize("scale", [0, 1])
+@pytest.mark.parametrize("folder", ["/srv/db", "/srv/db/pub", "/srv"])
+@pytest.mark.parametrize(("mode", "placed"), [("ro", [2]), ("rw", [])])
+async def test_stale_copy_attracts_no_user_of_an_overlapping_folder(
+    scale: int, folder: str, mode: str, placed: list[int]
+) -> None:
+    config = launch(data_volumes=("/srv/db:/data",))
+    state = after(with_service(done(OLDER, CLOSE), scale=1, launch=config), OPEN)
+    state = after(after(with_service(state, "sharer", scale=1, launch=config)), DOWN, c.UpdateService(id=2, scale=0))
+    site = Site(state=after(state, c.UpdateService(id=2, scale=scale)))
+    for number in (1, 2):
+        site.engines[node_id(number)].folders["/srv/db"] = True
+    await search_of(site).attempt()
+    state = with_service(site.replica.state, "next", scale=1, launch=launch(data_volumes=(f"{folder}:/data:{mode}",)))
+    assert [row.host_id for row in live(after(state)) if row.service_id == 3] == placed
