@@ -203,10 +203,10 @@ def _check_access(state: State) -> None:
             assert account is not None
             assert owned.removed is not None or account.removed is None
     if state.settings.get(PROVIDER_SETTING) is not None:
-        assert has_local_administrator(state) or _has_external_administrator(state), "no administrator can log in"
+        assert _has_local_administrator(state) or _has_external_administrator(state), "no administrator can log in"
 
 
-def has_local_administrator(state: State) -> bool:
+def _has_local_administrator(state: State) -> bool:
     """Whether an administrator can log in with a password that the cluster stores."""
     return any(_is_administrator(state, row.account_id) for row in state.passwords.values() if row.state == "active")
 

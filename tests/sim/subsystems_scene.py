@@ -19,7 +19,6 @@ from node.model.state_backups import Restore
 from node.model.volume_backups import TaskVolume
 from node.state.secrets import keys_of
 from node.state.tables.redeploys import next_number
-from tests.fakes.invariants import has_local_administrator
 from tests.fakes.states import admit, done, with_service
 from tests.sim.limits_scene import HOSTS, START_MS, LimitsStory
 from tests.sim.state_wishes import DOMAINS, WEB, Wisher
@@ -142,8 +141,7 @@ def _logins(state: State) -> Choices:
         yield c.AdmitPerson, {"provider_id": row.id, "identity": person, "sets_up": row.state == "draft", **said}
         if row.state == "active":
             yield c.SetSiteAccess, {"id": row.id, "allowed": ()}
-            if has_local_administrator(state):  # The API checks this.
-                yield c.DisableProvider, {}
+            yield c.DisableProvider, {}
     for known in state.external_accounts.values():
         yield c.ConfirmPerson, {"id": known.id, "before": known.confirmed_until, "identity": known.identity, **said}
         yield c.EndAllSessions, {"id": known.id}

@@ -23,8 +23,7 @@ from node.http.server.errors import ApiError
 from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
 from node.model.secret_purposes import provider_purpose
 from node.state.site_access import active_provider, draft_provider
-from node.state.tables.login_providers import MAX_IDENTITIES
-from node.state.tables.members import find_account
+from node.state.tables.login_providers import MAX_IDENTITIES, check_local_administrator
 
 DRAFT = "draft"
 """The resource id that addresses a provider's draft settings, even while it also has active settings."""
@@ -135,12 +134,8 @@ async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access
 
 
 def _disable(call: Call, shown: ShownProvider, data: Input) -> AnyCommand:
-    """Disable the provider, unless the caller logs in through it and no local administrator could log in."""
-    state = call.state
-    local = (find_account(state, row.account_id) for row in state.passwords.values() if row.state == "active")
-    has_local = any(row is not None and (row.kind, row.state) == ("admin", "active") for row in local)
-    if call.caller.account_id in state.external_accounts and not has_local:
-        raise ApiError("Conflict", "no one could log in any more: first run `node access-control enable local`")
+    """Disable the provider. The state checks for a local administrator only from feature level 5 on."""
+    check_local_administrator(call.state)
     return DisableProvider()
 
 

@@ -8,7 +8,16 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from node.commands import AdmitPerson, ConfirmPerson, DisableProvider, DraftProvider, EndAllSessions, SetSiteAccess
-from node.model import CLUSTER_WIDE, Account, Done, ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
+from node.model import (
+    CLUSTER_WIDE,
+    Account,
+    Done,
+    ExternalAccount,
+    ExternalIdentity,
+    LoginProvider,
+    RefusedError,
+    State,
+)
 from node.state.handlers import handles
 from node.state.secrets import check_secret, drop_unused_keys
 from node.state.site_access import (
@@ -27,7 +36,7 @@ from node.state.tables.accounts import (
     end_sessions,
     retire_provider,
 )
-from node.state.tables.members import live_account
+from node.state.tables.members import find_account, live_account
 from node.state.txn import Txn
 
 MAX_IDENTITIES = 1024
@@ -78,11 +87,20 @@ def set_site_access(txn: Txn, command: SetSiteAccess) -> Done:
     return Done("loginProvider", row.id)
 
 
+def check_local_administrator(state: State) -> None:
+    """Raise RefusedError unless an administrator can log in with a password that the cluster stores."""
+    accounts = (find_account(state, row.account_id) for row in state.passwords.values() if row.state == "active")
+    if not any(row is not None and (row.kind, row.state) == ("admin", "active") for row in accounts):
+        raise RefusedError("Conflict", "no one could log in any more: first run `node access-control enable local`")
+
+
 @handles(DisableProvider)
 def disable_provider(txn: Txn, command: DisableProvider) -> Done:
-    """Turn the active provider back into the draft, leaving only logins with local passwords."""
+    """Turn the active provider back into the draft, leaving only logins with local passwords; refused if none works."""
     if (row := active_provider(txn)) is None:
         raise RefusedError("Conflict", "no provider is on: see `node access-control status`")
+    if txn.feature_level >= 5:
+        check_local_administrator(txn.view())
     retire_provider(txn)
     txn.set_setting(PROVIDER_SETTING, LOCAL_AUTH)
     return Done("loginProvider", row.id)

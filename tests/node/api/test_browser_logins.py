@@ -109,5 +109,8 @@ async def test_a_ticket_ends_with_the_rights_of_who_got_it(lobby: Lobby) -> None
 async def test_a_used_ticket_stays_used_when_the_provider_is_turned_off(lobby: Lobby) -> None:
     url = await lobby.draft()
     await lobby.get(await lobby.callback(url))
-    assert (await lobby.root.post("/v1/githubconfigs/githubconfig?action=disable")).status == 200
+    disable = "/v1/githubconfigs/githubconfig?action=disable"
+    assert "no one could log in" in str((await lobby.root.post(disable)).body)
+    await lobby.root.post("/v1/localauthconfig", {"username": "root", "password": "secret of root", "enabled": True})
+    assert (await lobby.root.post(disable)).status == 200
     assert await lobby.get(url) == "/login?failed=expired"

@@ -41,6 +41,7 @@ from node.commands import (
     DisableProvider,
     DraftProvider,
     DrainHost,
+    EnableLocalAuth,
     FinishStackRemoval,
     Member,
     Placement,
@@ -671,6 +672,7 @@ async def test_indexed_subscriber_lists_again_when_it_sees_with_other_rights(aut
 
 async def test_subscriber_is_disconnected_when_its_provider_is_turned_off(autojump_clock: MockClock) -> None:
     async with node() as one:
+        one.apply(EnableLocalAuth(uuid="l", member_uuid="m", login="root", name="root", secret_hash="hash"))
         one.apply(DraftProvider(uuid="p", kind="ldapconfig", settings="{}", realm="example"))
         ada = ExternalIdentity(type="ldap_user", id="ada")
         account = one.apply(AdmitPerson(uuid="a", provider_id=1, identity=ada, valid_ms=10**9, sets_up=True))

@@ -92,6 +92,10 @@ def test_provider_needs_no_local_administrator_but_keeps_the_last_one(has_local:
     state = done(state, c.AdmitPerson(uuid="a", provider_id=1, identity=person, valid_ms=10**9, sets_up=True))
     last = 1 if has_local else max(state.external_accounts)
     assert "last administrator" in refusal(state, c.SetAccountState(id=last, state="inactive")).message
+    if has_local:
+        assert done(state, c.DisableProvider()).settings[PROVIDER_SETTING] == "localauthconfig"
+    else:
+        assert "no one could log in" in refusal(state, c.DisableProvider()).message
 
 
 def test_logins_are_unique_without_case_and_free_again_after_removal() -> None:
