@@ -484,6 +484,9 @@ class Engine(Protocol):
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Return those of the absolute `paths` that exist on the engine's host, and whether each has any content."""
 
+    async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
+        """Return those of the volumes `names` that are known to have no files; never one with a driver or options."""
+
     async def find_image_volumes(self, image: str) -> Sequence[str] | None:
         """Return the paths for which an image declares a `VOLUME`, or None if this host lacks the image."""
 

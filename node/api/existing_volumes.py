@@ -389,12 +389,16 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
 
 
 async def _search(call: Call, hosts: Sequence[Host], names: Set[str]) -> tuple[dict[str, list[_Copy]], list[Host]]:
-    """Ask `hosts` for the volumes and folders `names`. Return the usable copies by name, and the `silent_hosts`."""
+    """Ask `hosts` for the volumes and folders `names`. Return the usable copies by name, and the `silent_hosts`.
+
+    An empty volume counts, since creating one is how a user chooses to start empty on a host. An empty folder does not.
+    """
     replies = await call.node.volumes.find([host for host in hosts if host.up], names)
     copies: dict[str, list[_Copy]] = {}
     async for host in with_checkpoints(hosts):
         for name, volume in replies.get(host.id, {}).items():
-            if volume.size_bytes != 0 and not blocking_claim(host, [name], "container"):
+            is_empty_folder = is_folder(name) and volume.size_bytes == 0
+            if not is_empty_folder and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
     unable = {host.id for host in hosts if runs_older_release(call, host)} if any(map(is_folder, names)) else set()
     return copies, silent_hosts(hosts, replies.keys() - unable)

@@ -44,7 +44,14 @@ from node.engine.second_servers import SecondServerGuard, find_second_servers
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import DockerStreams
-from node.engine.volumes import ensure_volumes, find_bind_sources, list_volumes, measure_volumes, remove_volume
+from node.engine.volumes import (
+    ensure_volumes,
+    find_bind_sources,
+    find_empty_volumes,
+    list_volumes,
+    measure_volumes,
+    remove_volume,
+)
 from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
@@ -405,6 +412,10 @@ class DockerEngine:
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Look for paths in the host's file system."""
         return await self._call(lambda client: find_bind_sources(paths, self._host_root), limiter=self._folder_searches)
+
+    async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
+        """Look into the volumes' folders in the host's file system."""
+        return await self._call(lambda client: find_empty_volumes(client, names, self._host_root))
 
     async def find_image_volumes(self, image: str) -> Sequence[str] | None:
         """Read the volumes from the image's configuration."""

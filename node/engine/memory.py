@@ -333,6 +333,11 @@ class MemoryEngine:
         await self._reach()
         return {path: self.folders[path] for path in paths if path in self.folders}
 
+    async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
+        await self._reach()
+        found = (each for each in self.named_volumes.values() if each.name in names and each.size_bytes == 0)
+        return {each.name for each in found if not self.volumes.get(each.name)}
+
     async def find_image_volumes(self, image: str) -> Sequence[str] | None:
         """Return the entry of `image_volumes`, if the image is on this host."""
         return None if self._build_of(image) is None else self.image_volumes.get(image, [])

@@ -7,7 +7,7 @@ contain passwords.
 import errno
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -89,6 +89,16 @@ def list_volumes(client: docker.APIClient, cluster_id: str, kept: Mapping[str, s
         )
         for each in found
     )
+
+
+def find_empty_volumes(client: docker.APIClient, names: Collection[str], host_root: Path) -> set[str]:
+    """Return those of the volumes `names` whose folders exist and are empty; see `find_bind_sources` for `host_root`.
+
+    A volume with a driver or options is left out, since its folder is empty whenever it is not mounted.
+    """
+    listed = (each for each in client.volumes()["Volumes"] or () if each["Name"] in names)
+    plain = {each["Mountpoint"]: each["Name"] for each in listed if not _may_expose_host_path(each)}
+    return {plain[path] for path, has_content in find_bind_sources(plain, host_root).items() if not has_content}
 
 
 def find_bind_sources(paths: Iterable[str], host_root: Path) -> dict[str, bool]:

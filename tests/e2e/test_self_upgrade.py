@@ -457,7 +457,9 @@ def _removal_error(installed: Installed, host: str) -> str:
 @pytest.mark.tier(4)
 def test_database_finds_the_copy_that_the_previous_release_forgot(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
-        database, home, _ = _forget_database(installed)
+        database, home, other = _forget_database(installed)
+        write = ["docker", "run", "--rm", "-v", "older_data:/data", "nginx:1.8-alpine", "touch", "/data/file"]
+        installed.cluster.lab.exec(other, write)
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
 
         refusal = f"older_data has data on {home}"
@@ -485,3 +487,41 @@ def test_database_without_any_recorded_copy_does_not_start_empty(previous: Insta
         database.compose("scale db=1", db=SERVER).check_returncode()
         database.wait_ready(home)
         assert database.sql(home, "SELECT n FROM rows") == "7"
+
+
+@pytest.mark.tier(4)
+def test_per_host_database_passes_over_a_global_readers_copies(previous: InstallDir, tmp_path: Path) -> None:
+    with _running(previous, tmp_path) as installed:
+        lab, database = installed.cluster.lab, Database(installed.cluster, "older")
+        lab.load("postgres", *HOSTS)
+        offer_libraries(installed)
+        server = SERVER | {"labels": {"corral.volumes": "per-host"}}
+        labels = {"io.rancher.scheduler.global": "true"}
+        reader = {"image": "nginx:1.8-alpine", "volumes": ["data:/data:ro"], "labels": labels}
+
+        def run(*words: str, **services: object) -> None:
+            lab.exec(
+                "h1", ["tee", "/run/older.yaml"], input=json.dumps({"services": services, "volumes": {"data": {}}})
+            )
+            compose = ("compose", "-p", "older", "-f", "/run/older.yaml") if services else ()
+            lab.exec("h1", [CORRAL, *compose, *words], timeout=PATIENCE)
+
+        for host in HOSTS[:2]:
+            run("host", "deactivate", host)
+        run("up", "-d", db=server)
+        database.wait_ready("h3")
+        database.sql("h3", "CREATE TABLE rows AS SELECT 7 AS n")
+        for host in HOSTS[:2]:
+            run("host", "activate", host)
+        run("up", "-d", db=server, reader=reader)
+        run("scale", "db=0", db=server, reader=reader)
+        run("rm", "--force", "reader", db=server, reader=reader)  # Corral 0.4 gives it the record on each host.
+        eventually(lambda: not database.servers(), "the readers are removed")
+
+        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+        installed.upgrade("h1", "--finish").check_returncode()
+        eventually(lambda: "older_data (older/db)" in _removal_error(installed, "h3"), "the copy is recorded")
+        database.compose("scale db=1", db=server).check_returncode()
+        assert database.home() == "h3"
+        database.wait_ready("h3")
+        assert database.sql("h3", "SELECT n FROM rows") == "7"

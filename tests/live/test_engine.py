@@ -407,6 +407,13 @@ async def test_volume_is_created_with_its_options_and_used_only_with_them(engine
             await engine.create(spec_of("busybox:latest", "r-other", CLUSTER, said=said))
 
 
+async def test_only_a_plain_volume_without_files_is_empty(engine: DockerEngine, lab: Lab) -> None:
+    docker(lab, "volume", "create", "-o", "type=none", "-o", "o=bind", "-o", "device=/etc", "unmounted")
+    async with running(engine, {"data_volumes": ("blank:/blank", "written:/data")}) as made:
+        docker(lab, "exec", made, "touch", "/data/file")
+    assert await engine.find_empty_volumes({"blank", "written", "unmounted", "missing"}) == {"blank"}
+
+
 async def test_volume_that_was_made_with_docker_is_not_the_clusters(engine: DockerEngine, lab: Lab) -> None:
     docker(lab, "volume", "create", "by-hand")
     async with running(engine, {"data_volumes": ("by-hand:/data",)}) as made:

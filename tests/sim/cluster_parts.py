@@ -183,6 +183,9 @@ class SimEngine:
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         return await self.memory.find_folders(paths)
 
+    async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
+        return await self.memory.find_empty_volumes(names)
+
     async def find_image_volumes(self, image: str) -> Sequence[str] | None:
         return await self.memory.find_image_volumes(image)
 

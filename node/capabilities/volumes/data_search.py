@@ -19,7 +19,7 @@ from node.ports import Replica, Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.resources.volume_copies import find_copies
-from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_record
+from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_forget, plan_record
 
 RETRY_INTERVAL = 10.0
 """Seconds between attempts while the search is unfinished."""
@@ -78,8 +78,10 @@ class DataSearch:
             if silent := [host.name for host in hosts if host.id not in replies]:
                 return f"no answer from {abbreviate(silent, MAX_NAMED_HOSTS)}; see `node host ls`"
             for data in batch:
-                copies = ((host, replies[host.id].get(data.name)) for host in hosts)
-                holders = [host for host, copy in copies if copy and copy.size_bytes != 0]
-                if command := plan_record(state, data, holders, listed.get(data.name, {})):
+                copies = [(host, copy) for host in hosts if (copy := replies[host.id].get(data.name))]
+                holders = (host for host, copy in copies if copy.size_bytes != 0)
+                empty, users = (host for host, copy in copies if copy.size_bytes == 0), listed.get(data.name, {})
+                commands = (plan_record(state, data, holders, users), *plan_forget(data, empty, users))
+                for command in filter(None, commands):
                     await self.replica.submit(command)
         return None

@@ -69,6 +69,8 @@ class VolumeEngine(Protocol):
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]: ...
 
+    async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]: ...
+
     async def find_image_volumes(self, image: str) -> Sequence[str] | None: ...
 
     async def list_compose_containers(self) -> Sequence[ComposeContainer]: ...
@@ -134,8 +136,8 @@ class VolumeInventory:
     async def find(self, hosts: Collection[Host], names: Collection[str]) -> dict[int, dict[str, EngineVolume]]:
         """Return which of the volumes and folders `names` each host has now, by host id and name.
 
-        The result also has the volumes whose `comparable_name` is that of one of `names`. An empty folder has the size
-        0, and all else no size. Hosts that do not answer are left out.
+        The result also has the volumes whose `comparable_name` is that of one of `names`. An empty volume or folder
+        has the size 0, and all else no size. Hosts that do not answer are left out.
         """
         replies = await LIST_VOLUMES.gather(self.link, hosts, "\0".join(sorted(names)))
         return {host_id: {each.name: each for each in found} for host_id, found in replies.items()}
@@ -192,6 +194,9 @@ class VolumeInventory:
     async def _search(self, names: Collection[str]) -> list[EngineVolume]:
         wanted = {comparable_name(name) for name in names if not is_folder(name)}
         found = [each for each in await self.engine.list_volumes() if comparable_name(each.name) in wanted]
+        if found:
+            empty = await self.engine.find_empty_volumes({each.name for each in found})
+            found = [msgspec.structs.replace(each, size_bytes=0) if each.name in empty else each for each in found]
         if paths := list(filter(is_folder, names)):
             for path, has_content in (await self.engine.find_folders(paths)).items():
                 found.append(EngineVolume(path, is_own=False, size_bytes=None if has_content else 0))

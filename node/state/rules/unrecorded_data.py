@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
-from node.commands import RecordFoundCopies
+from node.commands import ForgetVolume, RecordFoundCopies
 from node.model import Container, Host, LaunchVersion, Service, State
 from node.state.launch_history import versions_of
 from node.state.resources.neighbours import path_of
@@ -121,6 +121,17 @@ def plan_record(
     host_ids = {host.id for host in holders if data.may_be_on(host)}.difference(listed if has_home else ())
     owner = 0 if has_home and not (data.known and is_global(data.service.launch.labels)) else data.service.id
     return RecordFoundCopies(service_id=owner, name=data.name, host_ids=tuple(sorted(host_ids))) if host_ids else None
+
+
+def plan_forget(data: UnrecordedData, empty: Iterable[Host], listed: Mapping[int, Set[int]]) -> Iterator[ForgetVolume]:
+    """Yield the commands that drop the records of the `empty` copies of `data` that only global services have used.
+
+    At level 4 a global service takes over the record on every host. Without those of the empty copies, the remaining
+    ones lead a replica to the hosts on which its service may have run. `listed` is as for `plan_record`.
+    """
+    for host in empty:
+        if data.may_be_on(host) and not listed.get(host.id) and data.name in dict(host.volumes):
+            yield ForgetVolume(host_id=host.id, name=data.name)
 
 
 def is_located(state: State, users_by_copy: Iterable[Set[int]]) -> bool:

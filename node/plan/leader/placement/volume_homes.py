@@ -47,7 +47,7 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
+from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy, lacks_data_rules
 from node.state.rules.unrecorded_data import is_located, may_lack_records, unrecorded_data
 from node.state.units import launches_of
 
@@ -96,6 +96,12 @@ class SeveralCopies(Filter):
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         return f"with one of several copies of {shorten_name(self.name)}" if host.id in self.hosts else None
+
+
+class UnassignedCopies(SeveralCopies):
+    """Excludes the hosts with copies of a service's per-host data, since nothing tells which its replicas had."""
+
+    remedy = "compare the copies; start one replica with `node compose up --on`, or scale to one replica for each copy"
 
 
 @dataclass(frozen=True)
@@ -231,6 +237,7 @@ class VolumeHomes:
                 known = {name: self._copies.nearest_to_writers(self._judged_as(name), known[name]) for name in known}
         choices = self._first_choices(launches, known, service_id) if spreads else known
         found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
+        found += self._unassigned(launches, known, service_id) if spreads else ()
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
             if vacant and not in_place:
@@ -367,6 +374,23 @@ class VolumeHomes:
         if declares_per_host(launches) or self._replicas(service_id) > 1:
             return {}
         return {name: self._best(name, known[name], service_id) for name in known if not self._own(name, service_id)}
+
+    def _unassigned(
+        self, launches: Sequence[LaunchConfig], names: Iterable[str], service_id: int | None
+    ) -> Iterator[Filter]:
+        """Yield a filter for each volume of which an idle service with data per host has more copies than replicas.
+
+        It applies only if no copy has the number of a replica. The search after feature level 4 gives a service every
+        copy that it may have used, including those that only other services have written to.
+        """
+        is_idle = service_id is not None and not self._allocations.by_service.get(service_id)
+        if not is_idle or names_host(launches) or lacks_data_rules(self._state):
+            return
+        for name in sorted(writable_sources(launches).intersection(names)):
+            own = self._own(name, service_id)
+            left = (each.host for each in self._copies.records if each.owners.get(name) == service_id)
+            if len(own) > self._replicas(service_id) and not any(host.volume_slots.get(name, 0) > 0 for host in left):
+                yield UnassignedCopies(name, own)
 
     def _undecided(
         self, launches: Sequence[LaunchConfig], best: Mapping[str, frozenset[int]], service_id: int | None

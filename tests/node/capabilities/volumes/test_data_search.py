@@ -181,3 +181,50 @@ async def test_stale_copy_attracts_no_user_of_an_overlapping_folder(
     await search_of(site).attempt()
     state = with_service(site.replica.state, "next", scale=1, launch=launch(data_volumes=(f"{folder}:/data:{mode}",)))
     assert [row.host_id for row in live(after(state)) if row.service_id == 3] == placed
+
+
+def beside_global_service(mount: str, *, replicas: int, keeps: int) -> Site:
+    """Run `replicas` of a per-host service, on h3 and then h2; a global service takes the records of all but `keeps`.
+
+    The global service has `mount`, and leaves its own copies empty if that is read-only.
+    """
+    config, state = launch(data_volumes=("db:/data",), labels=PER_HOST), done(OLDER, CLOSE)
+    state = after(with_service(done(state, c.SetHostState(id=2, state="inactive")), scale=1, launch=config))
+    state = after(state, c.SetHostState(id=2, state="active"), c.UpdateService(id=1, scale=replicas), OPEN)
+    written = hosts(state)
+    state = after(with_service(state, "agent", launch=launch(data_volumes=(mount,), labels=GLOBAL)))
+    upgraded = launch(data_volumes=(mount,), labels=GLOBAL | {"version": "2"})
+    state = after(state, c.UpdateService(id=1, scale=keeps), c.UpgradeService(id=2, launch=upgraded))
+    site = Site(state=after(state, c.FinishUpgrade(id=2)))
+    for number in (1, 2, 3):
+        size = 0 if mount.endswith(":ro") and number not in written else 1
+        site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True, size)
+    return site
+
+
+def replicas_on(state: State) -> list[int]:
+    return sorted(row.host_id or 0 for row in live(state) if row.service_id == 1)
+
+
+@pytest.mark.parametrize(("replicas", "keeps", "placed"), [(1, 0, [3]), (2, 0, [2, 3]), (2, 1, [2, 3])])
+async def test_replicas_pass_over_the_empty_copies_of_a_reader(replicas: int, keeps: int, placed: list[int]) -> None:
+    site = beside_global_service("db:/data:ro", replicas=replicas, keeps=keeps)
+    assert await search_of(site).attempt() is None
+    assert ((await scale_up(site, replicas)).status, replicas_on(after(site.replica.state))) == (200, placed)
+
+
+@pytest.mark.parametrize(("scale", "pin", "placed"), [(1, None, []), (2, None, []), (3, None, [1, 2, 3]), (1, 3, [3])])
+async def test_replicas_do_not_choose_among_a_writers_copies(scale: int, pin: int | None, placed: list[int]) -> None:
+    site = beside_global_service("db:/data", replicas=1, keeps=0)
+    await search_of(site).attempt()
+    if pin:
+        assert await upgrade(site, {"labels": pinned_to(f"h{pin}", PER_HOST)}) == 202
+    assert replicas_on(after(site.replica.state, c.UpdateService(id=1, scale=scale))) == placed
+
+
+async def test_data_that_was_given_up_with_its_host_is_not_awaited() -> None:
+    site = Site(1, state=replace(after(stopped(4), CLOSE, c.RemoveHost(id=1, lose_data=True), UP), containers={}))
+    del site.engines[node_id(1)]
+    site.replica.apply(replace(RAISE, hosts=(2, 3)))
+    assert site.placed_on() == []
+    assert (await DataSearch(site.replica, site.inventory(node_id(2))).attempt(), site.placed_on()) == (None, [2])
