@@ -55,7 +55,7 @@ from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE, mode_change_losses
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.rules.unfinished_upgrade import FINISH, lacks_data_rules, upgraded
-from node.state.rules.unrecorded_data import UnrecordedData, may_lack_records, unrecorded_data
+from node.state.rules.unrecorded_data import AWAIT_SEARCH, UnrecordedData, may_lack_records, unrecorded_data
 from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses, without_data_of
 from node.state.units import launches_of
 
@@ -353,8 +353,7 @@ async def _check_no_forgotten_copy(call: Call, unit: _Unit, lacking: Sequence[Un
         is_confined = (is_per_host or names_host(unit.launches)) and allowed and allowed <= found
         if not is_confined and (forgotten := [host for host in hosts if host.id in found - recorded]):
             what = f"{_title(name)} has data on {_names(forgotten)}, of which release 0.4 has kept no record"
-            advice = f"{FINISH}; the leader then searches all hosts, and records the copies"
-            raise ApiError("Conflict", f"{what}: {advice}")
+            raise ApiError("Conflict", f"{what}: {AWAIT_SEARCH}")
 
 
 async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:

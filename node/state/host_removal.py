@@ -9,6 +9,7 @@ from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
+from node.state.rules.unrecorded_data import AWAIT_SEARCH
 from node.state.rules.untracked_data import UntrackedUse, find_unlisted_data, untracked_on_host
 from node.steps import Steps, finish
 
@@ -101,7 +102,7 @@ def check_no_untracked_data(state: State, host: Host) -> Steps[None]:
         data = abbreviate(describe_host_data(state, host, uses), MAX_NAMED)
         safe = "see `node problems`"
         if all(each.unrecorded for each in uses if each.may_be_on(host)):
-            safe = "to find out, run `node upgrade --finish`, after which the leader searches all hosts"
+            safe = f"to find out, {AWAIT_SEARCH}"
         message = f"only {host.name} has {data}: {safe}; to give up what has no backup, add loseData=true"
         raise RefusedError("Conflict", message, "loseData")
 

@@ -28,6 +28,10 @@ from node.steps import Steps
 
 ROWS_PER_STEP = 1000
 """Most containers that a scan passes over before it lets other tasks run."""
+AWAIT_SEARCH = (
+    "let the leader search all hosts: `node upgrade --finish` starts that, and `node problems` shows what it waits for"
+)
+"""Advice for unrecorded data, which holds before and after the feature level has risen."""
 
 
 class UnrecordedData(NamedTuple):

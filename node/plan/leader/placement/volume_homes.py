@@ -48,7 +48,7 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy, lacks_data_rules
-from node.state.rules.unrecorded_data import is_located, may_lack_records, unrecorded_data
+from node.state.rules.unrecorded_data import AWAIT_SEARCH, is_located, may_lack_records, unrecorded_data
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -108,10 +108,7 @@ class UnassignedCopies(SeveralCopies):
 class UnknownHome(Filter):
     """Excludes all hosts, since feature level 4 may have erased the record of where `owner` has its data `name`."""
 
-    remedy = (
-        "release 0.4 has kept no record of that data: choose a host with `node compose up --on`, or run"
-        " `node upgrade --finish`, after which the leader searches all hosts"
-    )
+    remedy = f"release 0.4 has no record of that data: choose a host with `node compose up --on`, or {AWAIT_SEARCH}"
     name: str
     owner: str
     """The `stack/service` that has used the data."""

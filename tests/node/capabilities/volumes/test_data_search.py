@@ -228,3 +228,10 @@ async def test_data_that_was_given_up_with_its_host_is_not_awaited() -> None:
     site.replica.apply(replace(RAISE, hosts=(2, 3)))
     assert site.placed_on() == []
     assert (await DataSearch(site.replica, site.inventory(node_id(2))).attempt(), site.placed_on()) == (None, [2])
+
+
+async def test_advice_names_the_pending_search_after_the_upgrade_is_finished() -> None:
+    site = without_records(done(stopped(4), c.SetHostState(id=2, state="inactive")), 2)
+    search_of(site)
+    refusals = [await scale_up(site), await site.client.delete(f"{PROJECT}/hosts/1h2")]
+    assert all("`node problems` shows what it waits for" in str(each.body) for each in refusals)
