@@ -235,3 +235,14 @@ async def test_advice_names_the_pending_search_after_the_upgrade_is_finished() -
     search_of(site)
     refusals = [await scale_up(site), await site.client.delete(f"{PROJECT}/hosts/1h2")]
     assert all("`node problems` shows what it waits for" in str(each.body) for each in refusals)
+
+
+@pytest.mark.parametrize(("role", "allows_privileges"), [("member", False), ("restricted", True)])
+async def test_caller_without_privileges_learns_no_forgotten_folder(role: str, allows_privileges: bool) -> None:
+    site = without_records(after(running("/srv/db:/data"), DOWN))
+    site.replica.apply(c.UpdateEnvironment(id=5, allows_host_privileges=allows_privileges))
+    site.engines[node_id(2)].folders["/srv/db"] = True
+    assert "has data on h2" in str((await scale_up(site)).body)
+    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": role})).body
+    site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
+    assert (await scale_up(site)).status == 403
