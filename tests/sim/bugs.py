@@ -1780,6 +1780,13 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "per-host service chooses among the copies that were found after level 4",
+        "node.plan.leader.placement.volume_homes",
+        "yield UnassignedCopies(name, own)",
+        "yield from ()",
+        ("services",),
+    ),
+    Bug(
         "level 4 cuts a full list of volumes",
         "node.state.rules.unfinished_upgrade",
         "if max(len(named), len(anonymous)) <= MAX_REMEMBERED:",

@@ -758,6 +758,7 @@ class ServicesStory:
         self._ask(c.UpdateService(id=visitor, scale=0))
         await self._until(lambda: ("kept", visitor) in world.state.hosts[other].volumes, "the visitor leaves no record")
         await self._lose_record(service, home, other)
+        await self._resume_per_host(home, other)
         for each in (service, neighbour, visitor):
             self._ask(c.RemoveService(id=each))
 
@@ -783,6 +784,15 @@ class ServicesStory:
         self._ask(c.FinishDataSearch())
         await require_waiting()  # Either copy may be its own.
         self._require("kept" in {each.name for each in data_on_host(world.state, home)}, "its copy is not recorded")
+
+    async def _resume_per_host(self, *host_ids: int) -> None:
+        """A stopped service with data per host does not choose among the copies that the search has given it."""
+        service = self._create_other(data_volumes=("each:/each",), labels=PER_HOST, health_check=None)
+        self._ask(c.RecordFoundCopies(service_id=service, name="each", host_ids=host_ids))
+        self._ask(c.UpdateService(id=service, scale=1))
+        await self._wait(10)
+        self._require(all(row.service_id != service for row in self.world.rows()), "it may start on another's copy")
+        self._ask(c.RemoveService(id=service))
 
     async def _remove_move_label(self) -> None:
         """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy.
