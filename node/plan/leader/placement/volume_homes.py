@@ -413,14 +413,20 @@ class VolumeHomes:
     def _judged_as(self, name: str) -> str:
         """Return the data whose users decide between the homes of `name`.
 
-        For a new folder that is the nearest one above it, or else one below it, of which there are several copies.
+        For a new folder that is the nearest one above it, or else one below it, of which there are several copies
+        although its services have only one.
         """
         if not is_folder(name) or self._holders((name,)):
             return name
         users = self._users.get(f"{name}/", ())[:MAX_LINKED]
         below = (each for user in users for each in data_of(user) if overlap(name, each))
-        related = chain(reversed(parent_folders(name)), below)
-        return next((each for each in related if len(self._holders((each,))) > 1), name)
+        single = (each for each in chain(reversed(parent_folders(name)), below) if self._has_one_home(each))
+        return next((each for each in single if len(self._holders((each,))) > 1), name)
+
+    def _has_one_home(self, name: str) -> bool:
+        """Whether some existing services follow a volume or folder, and none keeps a copy for each replica."""
+        followers = [each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each))]
+        return bool(followers) and not any(self._spreads(_launches(each), each.id) for each in followers)
 
     def _find_unknown_home(self, name: str) -> UnknownHome | None:
         """Return a filter if a service has used data that overlaps `name`, and nothing tells on which host."""

@@ -12,7 +12,7 @@ from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.state.resources.volume_limits import MAX_VOLUME_USES
 from node.state.rules.affinity import pinned_to
-from tests.fakes.states import done, launch, node_id, with_service
+from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.test_data_rules import DOWN, OLDER, PER_HOST, forgotten, running, scale_up, stopped, upgrade
 from tests.node.api.test_existing_volumes import GLOBAL, PROJECT, Site
 from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after, hosts
@@ -246,3 +246,13 @@ async def test_caller_without_privileges_learns_no_forgotten_folder(role: str, a
     key = (await site.client.post(f"{PROJECT}/apikeys", {"role": role})).body
     site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
     assert (await scale_up(site)).status == 403
+
+
+@pytest.mark.parametrize("mount", ["/srv/db/pub:/data:ro", "/srv:/data:ro", "/srv/db/pub:/data"])
+def test_folder_that_overlaps_data_per_host_may_be_on_any_of_those_hosts(mount: str) -> None:
+    config = launch(data_volumes=("/srv/db:/data",), labels=PER_HOST)
+    state = after(with_service(with_stack(grown(3)), scale=3, launch=config))
+    job = replace(config, labels=pinned_to("h1", {}), command=("job",))
+    state = after(after(with_service(state, "job", scale=1, launch=job)), c.UpdateService(id=1, scale=2))
+    state = with_service(state, "next", scale=1, launch=launch(data_volumes=(mount,), labels=pinned_to("h2", {})))
+    assert [row.host_id for row in live(after(state)) if row.service_id == 3] == [2]
