@@ -457,9 +457,7 @@ def _removal_error(installed: Installed, host: str) -> str:
 @pytest.mark.tier(4)
 def test_database_finds_the_copy_that_the_previous_release_forgot(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
-        database, home, other = _forget_database(installed)
-        write = ["docker", "run", "--rm", "-v", "older_data:/data", "nginx:1.8-alpine", "touch", "/data/file"]
-        installed.cluster.lab.exec(other, write)
+        database, home, _ = _forget_database(installed)
         installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
 
         refusal = f"older_data has data on {home}"

@@ -3,7 +3,7 @@
 The copies that exist are recorded as data that was left on their hosts, so the usual rules apply to them from then on.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import groupby
 from math import inf
@@ -15,10 +15,11 @@ from node.commands import FinishDataSearch
 from node.lists import abbreviate
 from node.model import RefusedError, State
 from node.parts import Part
-from node.ports import Replica, Unavailable
+from node.ports import EngineVolume, Replica, Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.resources.volume_copies import find_copies
+from node.state.resources.volumes import is_folder
 from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_forget, plan_record
 
 RETRY_INTERVAL = 10.0
@@ -78,10 +79,25 @@ class DataSearch:
             if silent := [host.name for host in hosts if host.id not in replies]:
                 return f"no answer from {abbreviate(silent, MAX_NAMED_HOSTS)}; see `node host ls`"
             for data in batch:
-                copies = [(host, copy) for host in hosts if (copy := replies[host.id].get(data.name))]
-                holders = (host for host, copy in copies if copy.size_bytes != 0)
-                empty, users = (host for host, copy in copies if copy.size_bytes == 0), listed.get(data.name, {})
-                commands = (plan_record(state, data, holders, users), *plan_forget(data, empty, users))
-                for command in filter(None, commands):
-                    await self.replica.submit(command)
+                copies = {host.id: copy for host in hosts if (copy := replies[host.id].get(data.name))}
+                await self._record(state, data, copies, listed.get(data.name, {}))
         return None
+
+    async def _record(
+        self, state: State, data: UnrecordedData, copies: Mapping[int, EngineVolume], users: Mapping[int, Set[int]]
+    ) -> None:
+        """Record the `copies` of `data`, except the blank ones. `copies` and their known `users` are by host id."""
+        blank = [host_id for host_id, copy in copies.items() if _is_blank(copy, users.get(host_id))]
+        holders = (state.hosts[host_id] for host_id in copies.keys() - blank)
+        if command := plan_record(state, data, holders, users):
+            await self.replica.submit(command)
+        for forget in plan_forget(self.replica.state, data, blank):
+            await self.replica.submit(forget)
+
+
+def _is_blank(copy: EngineVolume, users: Set[int] | None) -> bool:
+    """Whether a copy is an empty folder, or an empty volume of only global services, which leave one on each host.
+
+    Any other empty volume may be a service's current data. `users` is None if the copy has no record or container.
+    """
+    return copy.size_bytes == 0 and (is_folder(copy.name) or users == set())

@@ -17,6 +17,7 @@ from node.state.resources.volume_copies import (
     RecordIndex,
     data_of,
     is_follower,
+    left_by,
     own_copies,
     requested_host,
 )
@@ -127,14 +128,16 @@ def plan_record(
     return RecordFoundCopies(service_id=owner, name=data.name, host_ids=tuple(sorted(host_ids))) if host_ids else None
 
 
-def plan_forget(data: UnrecordedData, empty: Iterable[Host], listed: Mapping[int, Set[int]]) -> Iterator[ForgetVolume]:
-    """Yield the commands that drop the records of the `empty` copies of `data` that only global services have used.
+def plan_forget(state: State, data: UnrecordedData, blank: Iterable[int]) -> Iterator[ForgetVolume]:
+    """Yield the commands that drop global services' records of `data` on the hosts `blank`, where it has no files.
 
     At level 4 a global service takes over the record on every host. Without those of the empty copies, the remaining
-    ones lead a replica to the hosts on which its service may have run. `listed` is as for `plan_record`.
+    ones lead a replica to the hosts on which its service may have run.
     """
-    for host in empty:
-        if data.may_be_on(host) and not listed.get(host.id) and data.name in dict(host.volumes):
+    for host in filter(None, map(state.hosts.get, blank)):
+        owner = dict(host.volumes).get(data.name)
+        is_global_copy = owner is not None and not left_by(state, host, data.name, owner)
+        if is_global_copy and data.may_be_on(host) and data.name not in host.outdated_volumes:
             yield ForgetVolume(host_id=host.id, name=data.name)
 
 

@@ -174,7 +174,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         row = msgspec.structs.replace(row, launch=launch_of_run(row.launch), desired="running")
         run = msgspec.structs.replace(service.runs[-1], container_id=row.id, message="")
         service = msgspec.structs.replace(service, runs=(*service.runs[:-1], run))
-    txn.put(msgspec.structs.replace(service, create_index=row.create_index))
+    txn.put(msgspec.structs.replace(service, create_index=row.create_index, has_found_copies=False))
     if command.keeps_primary:
         return _renew_sidekicks(txn, command, row, predecessors)
     txn.put(row)

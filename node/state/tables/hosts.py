@@ -411,6 +411,8 @@ def record_found_copies(txn: Txn, command: RecordFoundCopies) -> Done:
     for row in (each for each in rows if not blocking_claim(each, [name], "container")):
         check_room(txn.view(), txn.allocations, row, [name], owner)
         txn.put(record_uses(txn.view(), row, owner, [name], {name}, is_everywhere=is_everywhere))
+    if not is_everywhere:
+        txn.put(msgspec.structs.replace(txn.table(Service)[owner], has_found_copies=True))
     return Done("host", rows[0].id)
 
 

@@ -45,9 +45,9 @@ from node.state.resources.volumes import (
     sources_of,
     writable_sources,
 )
-from node.state.rules.affinity import is_global
+from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy, lacks_data_rules
+from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
 from node.state.rules.unrecorded_data import AWAIT_SEARCH, is_located, may_lack_records, unrecorded_data
 from node.state.units import launches_of
 
@@ -101,7 +101,7 @@ class SeveralCopies(Filter):
 class UnassignedCopies(SeveralCopies):
     """Excludes the hosts with copies of a service's per-host data, since nothing tells which its replicas had."""
 
-    remedy = "compare the copies; start one replica with `node compose up --on`, or scale to one replica for each copy"
+    remedy = "compare the copies, and allow one host for each replica with `node compose up --on` or a host rule"
 
 
 @dataclass(frozen=True)
@@ -234,7 +234,7 @@ class VolumeHomes:
                 known = {name: self._copies.nearest_to_writers(self._judged_as(name), known[name]) for name in known}
         choices = self._first_choices(launches, known, service_id) if spreads else known
         found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
-        found += self._unassigned(launches, known, service_id) if spreads else ()
+        found += self._unassigned(service, known) if service and spreads else ()
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
             if vacant and not in_place:
@@ -372,21 +372,20 @@ class VolumeHomes:
             return {}
         return {name: self._best(name, known[name], service_id) for name in known if not self._own(name, service_id)}
 
-    def _unassigned(
-        self, launches: Sequence[LaunchConfig], names: Iterable[str], service_id: int | None
-    ) -> Iterator[Filter]:
-        """Yield a filter for each volume of which an idle service with data per host has more copies than replicas.
+    def _unassigned(self, service: Service, names: Iterable[str]) -> Iterator[Filter]:
+        """Yield a filter for each volume of which the search has given a service more copies than it has replicas.
 
-        It applies only if no copy has the number of a replica. The search after feature level 4 gives a service every
-        copy that it may have used, including those that only other services have written to.
+        The search after feature level 4 gives a service every copy that it may have used, including those that only
+        others have written to. Since the service has data per host, its host rules choose among them.
         """
-        is_idle = service_id is not None and not self._allocations.by_service.get(service_id)
-        if not is_idle or names_host(launches) or lacks_data_rules(self._state):
+        launches = _launches(service)
+        if not service.has_found_copies or self._allocations.by_service.get(service.id):
             return
+        allowed = [
+            host.id for host in self._hosts if all(allows_host(one.labels, host.rule_labels) for one in launches)
+        ]
         for name in sorted(writable_sources(launches).intersection(names)):
-            own = self._own(name, service_id)
-            left = (each.host for each in self._copies.records if each.owners.get(name) == service_id)
-            if len(own) > self._replicas(service_id) and not any(host.volume_slots.get(name, 0) > 0 for host in left):
+            if len(own := self._own(name, service.id).intersection(allowed)) > self._replicas(service.id):
                 yield UnassignedCopies(name, own)
 
     def _undecided(

@@ -213,13 +213,40 @@ async def test_replicas_pass_over_the_empty_copies_of_a_reader(replicas: int, ke
     assert ((await scale_up(site, replicas)).status, replicas_on(after(site.replica.state))) == (200, placed)
 
 
-@pytest.mark.parametrize(("scale", "pin", "placed"), [(1, None, []), (2, None, []), (3, None, [1, 2, 3]), (1, 3, [3])])
-async def test_replicas_do_not_choose_among_a_writers_copies(scale: int, pin: int | None, placed: list[int]) -> None:
+@pytest.mark.parametrize(
+    ("scale", "rule", "placed"),
+    [
+        (1, {}, []),
+        (2, {}, []),
+        (3, {}, [1, 2, 3]),
+        (1, pinned_to("h3", {}), [3]),
+        (2, {"io.rancher.scheduler.affinity:host_label_ne": "db=no"}, [2, 3]),
+    ],
+)
+async def test_replicas_do_not_choose_among_a_writers_copies(
+    scale: int, rule: dict[str, str], placed: list[int]
+) -> None:
     site = beside_global_service("db:/data", replicas=1, keeps=0)
+    site.replica.apply(c.UpdateHost(id=1, labels={"db": "no"}))
     await search_of(site).attempt()
-    if pin:
-        assert await upgrade(site, {"labels": pinned_to(f"h{pin}", PER_HOST)}) == 202
-    assert replicas_on(after(site.replica.state, c.UpdateService(id=1, scale=scale))) == placed
+    if rule:
+        assert await upgrade(site, {"labels": PER_HOST | rule}) == 202
+    state = after(site.replica.state, c.UpdateService(id=1, scale=scale))
+    assert (replicas_on(state), state.services[1].has_found_copies) == (placed, not placed)
+
+
+def test_replicas_return_to_copies_that_a_neighbour_has_used_last() -> None:
+    state = with_stack(grown(3))
+    for name, mount in (("db", "db:/data"), ("backup", "db:/data:ro")):
+        state = after(with_service(state, name, scale=3, launch=launch(data_volumes=(mount,), labels=PER_HOST)))
+    state = after(state, DOWN, c.UpdateService(id=2, scale=0), c.UpdateService(id=1, scale=2))
+    assert replicas_on(state) == [1, 2]
+
+
+async def test_empty_volume_may_be_the_current_copy() -> None:
+    site = without_records(done(stopped(4), UP), 3)
+    site.engines[node_id(2)].named_volumes["db"] = EngineVolume("db", True, 0)
+    assert (await search_of(site).attempt(), records(site), site.placed_on()) == (None, [2, 3], [])
 
 
 async def test_data_that_was_given_up_with_its_host_is_not_awaited() -> None:
