@@ -1787,6 +1787,13 @@ BUGS: tuple[Bug, ...] = (
         ("services",),
     ),
     Bug(
+        "search after level 4 gives further copies to a service with a known one",
+        "node.state.rules.unrecorded_data",
+        "owner = 0 if has_home and",
+        "owner = 0 if False and",
+        ("services",),
+    ),
+    Bug(
         "level 4 cuts a full list of volumes",
         "node.state.rules.unfinished_upgrade",
         "if max(len(named), len(anonymous)) <= MAX_REMEMBERED:",

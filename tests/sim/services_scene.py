@@ -23,7 +23,7 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, without_volumes
 from node.state.rules.affinity import GLOBAL_LABEL
-from node.state.rules.unrecorded_data import find_unrecorded_data, plan_record
+from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_record
 from node.state.rules.untracked_data import find_untracked_data, untracked_on_host, why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from node.steps import finish
@@ -759,6 +759,7 @@ class ServicesStory:
         await self._until(lambda: ("kept", visitor) in world.state.hosts[other].volumes, "the visitor leaves no record")
         await self._lose_record(service, home, other)
         await self._resume_per_host(home, other)
+        await self._find_further_copies()
         for each in (service, neighbour, visitor):
             self._ask(c.RemoveService(id=each))
 
@@ -792,6 +793,23 @@ class ServicesStory:
         self._ask(c.UpdateService(id=service, scale=1))
         await self._wait(10)
         self._require(all(row.service_id != service for row in self.world.rows()), "it may start on another's copy")
+        self._ask(c.RemoveService(id=service))
+
+    async def _find_further_copies(self) -> None:
+        """A service with data per host returns to its known copy, whatever else the search has found."""
+        world = self.world
+        service = self._create_other(data_volumes=("known:/known",), labels=PER_HOST, health_check=None)
+        self._ask(c.UpdateService(id=service, scale=1))
+        await self._until(lambda: (service, 1) in self._serving(), "the replica does not start")
+        homes = frozenset(row.host_id or 0 for row in world.rows() if row.service_id == service)
+        self._ask(c.UpdateService(id=service, scale=0))
+        await self._until(lambda: all(row.service_id != service for row in world.rows()), "the replica stays")
+        data = UnrecordedData(world.state.services[service], "known", homes)
+        if command := plan_record(world.state, data, world.state.hosts.values(), {}):
+            self._ask(command)
+        self._ask(c.UpdateService(id=service, scale=1))
+        await self._until(lambda: (service, 1) in self._serving(), "the replica does not return")
+        self._require(all(row.host_id in homes for row in world.rows() if row.service_id == service), "it has moved")
         self._ask(c.RemoveService(id=service))
 
     async def _remove_move_label(self) -> None:
