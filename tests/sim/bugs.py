@@ -1733,7 +1733,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "new replicated service takes any copy of a volume",
         "node.plan.leader.placement.volume_homes",
-        "yield SeveralCopies(name, hosts)",
+        "yield SeveralCopies(data, hosts)",
         "yield from ()",
         ("services",),
     ),
