@@ -186,6 +186,17 @@ class RecordFoundCopies(Command, frozen=True, kw_only=True, forbid_unknown_field
     host_ids: tuple[int, ...]
 
 
+class MarkUnconfirmedCopies(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Note in `Host.unconfirmed_users` that a service may have left these hosts' copies of a volume or folder."""
+
+    SUBMITTED_BY = "leader"
+    SINCE = 5
+
+    service_id: int
+    name: str
+    host_ids: tuple[int, ...]
+
+
 class FinishDataSearch(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Clear `Cluster.awaits_data_search`, after all copies that the search has found are recorded."""
 

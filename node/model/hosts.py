@@ -162,6 +162,11 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """
     volume_sharers: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
     """A name in `volumes` → the ids of other services that have left the same copy; 0 for users that are gone."""
+    unconfirmed_users: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
+    """A volume or folder on this host → the ids of the services that may have left it at feature level 4.
+
+    A service's entry ends when it gets a container with that data here.
+    """
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()

@@ -201,8 +201,6 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
 
     If so, scaling it up is exempt from the check that a volume has only one writer (node.state.rules.single_writer).
     """
-    has_found_copies: Annotated[bool, Since(5)] = False
-    """Whether `RecordFoundCopies` has given it copies, which may be other services', since it last made a container."""
     backup_changed_at: Annotated[int, Since(5)] = 0
     """When `backup` last changed.  A new schedule is not overdue for the time before."""
     runs: Annotated[tuple[JobRun, ...], Since(5)] = ()

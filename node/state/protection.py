@@ -426,6 +426,7 @@ def is_harmless(old: Any, new: Any) -> bool:
             volumes=old.volumes,
             volume_slots=old.volume_slots,
             volume_sharers=old.volume_sharers,
+            unconfirmed_users=old.unconfirmed_users,
             anonymous_volumes=old.anonymous_volumes,
         )
         return bool(old == rest)

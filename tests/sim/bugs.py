@@ -1782,8 +1782,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "per-host service chooses among the copies that were found after level 4",
         "node.plan.leader.placement.volume_homes",
-        "yield UnassignedCopies(name, own)",
+        "yield UnassignedCopies(name, hosts)",
         "yield from ()",
+        ("services",),
+    ),
+    Bug(
+        "choice among the copies that were found after level 4 is forgotten",
+        "node.state.tables.containers",
+        "txn.put(confirm_copies(host, service))",
+        "pass",
         ("services",),
     ),
     Bug(

@@ -22,7 +22,7 @@ from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
 from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, without_volumes
-from node.state.rules.affinity import GLOBAL_LABEL
+from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
 from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_record
 from node.state.rules.untracked_data import find_untracked_data, untracked_on_host, why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
@@ -786,13 +786,26 @@ class ServicesStory:
         await require_waiting()  # Either copy may be its own.
         self._require("kept" in {each.name for each in data_on_host(world.state, home)}, "its copy is not recorded")
 
-    async def _resume_per_host(self, *host_ids: int) -> None:
-        """A stopped service with data per host does not choose among the copies that the search has given it."""
+    async def _resume_per_host(self, other: int, chosen: int) -> None:
+        """A service with data per host waits for a choice among the copies that the search has found, and keeps it."""
+        world, host_ids = self.world, (other, chosen)
         service = self._create_other(data_volumes=("each:/each",), labels=PER_HOST, health_check=None)
+        self._ask(c.MarkUnconfirmedCopies(service_id=service, name="each", host_ids=host_ids))
         self._ask(c.RecordFoundCopies(service_id=service, name="each", host_ids=host_ids))
         self._ask(c.UpdateService(id=service, scale=1))
         await self._wait(10)
-        self._require(all(row.service_id != service for row in self.world.rows()), "it may start on another's copy")
+        self._require(all(row.service_id != service for row in world.rows()), "it may start on another's copy")
+        launch = world.state.services[service].launch
+        for labels in (pinned_to(world.state.hosts[chosen].name, launch.labels), launch.labels):
+            self._ask(c.UpdateService(id=service, scale=0))
+            await self._until(lambda: all(row.service_id != service for row in world.rows()), "the replica stays")
+            self._ask(c.UpgradeService(id=service, launch=replace(launch, labels=labels)))
+            await self._until(lambda: world.state.services[service].state == "upgraded", "it is not upgraded")
+            self._ask(c.FinishUpgrade(id=service))
+            await self._until(lambda: world.state.services[service].state == "active", "it is not active")
+            self._ask(c.UpdateService(id=service, scale=1))
+            await self._until(lambda: (service, 1) in self._serving(), "it does not start on the chosen copy")
+            self._require(all(row.host_id == chosen for row in world.rows() if row.service_id == service), "it moved")
         self._ask(c.RemoveService(id=service))
 
     async def _find_further_copies(self) -> None:

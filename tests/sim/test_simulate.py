@@ -19,6 +19,7 @@ from node.commands import (
     FinishDataSearch,
     ForgetVolume,
     InitCluster,
+    MarkUnconfirmedCopies,
     RaiseFeatureLevel,
     RecordFoundCopies,
     RecordVolumeHomes,
@@ -146,7 +147,7 @@ def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what(seed: int
 def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
     elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
-    elsewhere |= {RecordFoundCopies, FinishDataSearch}
+    elsewhere |= {MarkUnconfirmedCopies, RecordFoundCopies, FinishDataSearch}
     missing = without_effect(COMMANDS - elsewhere, (short(seed, scene="state") for seed in (*RARE_SEEDS, *range(200))))
     assert not missing, "see FIELDS and OFTEN in tests/sim/state_wishes.py"
     scenes = ("subsystems", "services", "entry", "self-upgrade", "moves", "releases", "schedules")

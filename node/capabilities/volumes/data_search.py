@@ -20,7 +20,13 @@ from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.resources.volume_copies import find_copies
 from node.state.resources.volumes import is_folder
-from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_forget, plan_record
+from node.state.rules.unrecorded_data import (
+    UnrecordedData,
+    find_unrecorded_data,
+    plan_forget,
+    plan_mark,
+    plan_record,
+)
 
 RETRY_INTERVAL = 10.0
 """Seconds between attempts while the search is unfinished."""
@@ -88,8 +94,8 @@ class DataSearch:
     ) -> None:
         """Record the `copies` of `data`, except the blank ones. `copies` and their known `users` are by host id."""
         blank = [host_id for host_id, copy in copies.items() if _is_blank(copy, users.get(host_id))]
-        holders = (state.hosts[host_id] for host_id in copies.keys() - blank)
-        if command := plan_record(state, data, holders, users):
+        holders = [state.hosts[host_id] for host_id in copies.keys() - blank]
+        for command in filter(None, (plan_mark(data, holders), plan_record(state, data, holders, users))):
             await self.replica.submit(command)
         for forget in plan_forget(self.replica.state, data, blank):
             await self.replica.submit(forget)

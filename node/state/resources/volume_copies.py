@@ -208,6 +208,14 @@ def record_uses(
     return with_volumes_of(state, host, user, taken)
 
 
+def confirm_copies(host: Host, service: Service) -> Host:
+    """Return `host` without a service among the `unconfirmed_users` of the data that its containers mount."""
+    names, users = set(data_of(service)), dict(host.unconfirmed_users)
+    for name in names.intersection(users):
+        users[name] = tuple(each for each in users[name] if each != service.id)
+    return replace(host, unconfirmed_users={name: ids for name, ids in users.items() if ids})
+
+
 def _without_removed(state: State, sharers: Mapping[str, tuple[int, ...]]) -> dict[str, tuple[int, ...]]:
     """Return `sharers` without empty entries, and with one 0 in place of the ids of removed services."""
     gone = {each for each in set[int]().union(*sharers.values()) if each and not service_exists(state, each)}
@@ -239,7 +247,9 @@ def inherit_users(state: State, target: Host, source: Host, rows: Iterable[Conta
             users[name].add(row.service_id or 0)
     others = {name: sorted(users[name] - {owner}) for name, owner in target.volumes if name in users}
     sharers = {name: tuple(ids) for name, ids in others.items() if ids}
-    return replace(target, volume_sharers=target.volume_sharers | sharers)
+    unconfirmed = {name: ids for name, ids in target.unconfirmed_users.items() if name not in users}
+    unconfirmed |= {name: ids for name, ids in source.unconfirmed_users.items() if name in users}
+    return replace(target, volume_sharers=target.volume_sharers | sharers, unconfirmed_users=unconfirmed)
 
 
 def _runs_globally(state: State, row: Container) -> bool:

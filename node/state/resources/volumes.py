@@ -318,6 +318,8 @@ def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Calla
 def without_volumes(host: Host, names: Collection[str]) -> Host:
     """Return a host that has forgotten these volumes."""
     gone = set(names)
+    unconfirmed = {name: users for name, users in host.unconfirmed_users.items() if name not in gone}
+    host = msgspec.structs.replace(host, unconfirmed_users=unconfirmed)
     return _with_only(host, tuple(each for each in host.volumes if each[0] not in gone))
 
 

@@ -59,6 +59,7 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
             "facts",
             "holds",
             "outdated_volumes",
+            "unconfirmed_users",
             "volume_moves",
             "volume_sharers",
             "volume_slots",

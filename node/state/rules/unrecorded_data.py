@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
-from node.commands import ForgetVolume, RecordFoundCopies
+from node.commands import ForgetVolume, MarkUnconfirmedCopies, RecordFoundCopies
 from node.model import Container, Host, LaunchVersion, Service, State
 from node.state.launch_history import versions_of
 from node.state.resources.neighbours import path_of
@@ -108,6 +108,20 @@ def find_unrecorded_data(state: State) -> Steps[list[UnrecordedData]]:
         found += unrecorded_data(state, service, rows[service.id], index.of_environment(state, service.environment_id))
         yield
     return found
+
+
+def plan_mark(data: UnrecordedData, holders: Iterable[Host]) -> MarkUnconfirmedCopies | None:
+    """Return the command that marks the `holders`' copies of `data` as unconfirmed; None if none is new.
+
+    It must precede that of `plan_record`, after which the copies may count as `known`. A global service has no choice
+    of copies, and so needs no marks.
+    """
+    service, name = data.service, data.name
+    unmarked = (host for host in holders if service.id not in host.unconfirmed_users.get(name, ()))
+    host_ids = tuple(sorted(host.id for host in unmarked if data.may_be_on(host)))
+    if not host_ids or is_global(service.launch.labels):
+        return None
+    return MarkUnconfirmedCopies(service_id=service.id, name=name, host_ids=host_ids)
 
 
 def plan_record(

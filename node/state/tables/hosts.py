@@ -14,6 +14,7 @@ from node.commands import (
     ForgetVolume,
     MarkHostDown,
     MarkHostUp,
+    MarkUnconfirmedCopies,
     NoteOnsets,
     RaiseFeatureLevel,
     RecordFoundCopies,
@@ -132,6 +133,7 @@ def _readmitted(row: Host, old: Host, at: int) -> Host:
         returned_at=old.returned_at if old.up else at,
         volume_slots=old.volume_slots,
         volume_sharers=old.volume_sharers,
+        unconfirmed_users=old.unconfirmed_users,
         volume_moves=old.volume_moves,
         holds=old.holds,
         outdated_volumes=old.outdated_volumes,
@@ -411,8 +413,19 @@ def record_found_copies(txn: Txn, command: RecordFoundCopies) -> Done:
     for row in (each for each in rows if not blocking_claim(each, [name], "container")):
         check_room(txn.view(), txn.allocations, row, [name], owner)
         txn.put(record_uses(txn.view(), row, owner, [name], {name}, is_everywhere=is_everywhere))
-    if not is_everywhere:
-        txn.put(msgspec.structs.replace(txn.table(Service)[owner], has_found_copies=True))
+    return Done("host", rows[0].id)
+
+
+@handles(MarkUnconfirmedCopies)
+def mark_unconfirmed_copies(txn: Txn, command: MarkUnconfirmedCopies) -> Done:
+    """Add a service to the unconfirmed users of copies. Outdated and incomplete copies are skipped."""
+    name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
+    if not rows or not 0 < len(name) <= MAX_NAME or command.service_id not in txn.table(Service):
+        raise RefusedError("InvalidOption", "expected hosts, a volume or folder, and an existing service")
+    for row in (each for each in rows if not blocking_claim(each, [name], "container")):
+        check_room(txn.view(), txn.allocations, row, [name])
+        users = tuple(sorted({command.service_id, *row.unconfirmed_users.get(name, ())}))
+        txn.put(msgspec.structs.replace(row, unconfirmed_users=row.unconfirmed_users | {name: users}))
     return Done("host", rows[0].id)
 
 

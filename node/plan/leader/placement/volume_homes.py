@@ -18,6 +18,7 @@ from node.plan.leader.placement.filters import Filter, host_filters, shorten_nam
 from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.required_data import RequiredData
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
+from node.plan.leader.placement.unconfirmed_copies import UnconfirmedCopies
 from node.plan.leader.placement.untracked_homes import without_mended_data
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
@@ -45,7 +46,7 @@ from node.state.resources.volumes import (
     sources_of,
     writable_sources,
 )
-from node.state.rules.affinity import allows_host, is_global
+from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
 from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
 from node.state.rules.unrecorded_data import AWAIT_SEARCH, is_located, may_lack_records, unrecorded_data
@@ -178,6 +179,7 @@ class VolumeHomes:
         self._shared = shared_folders(state.settings)
         self._slots: dict[int, dict[int, Filter]] = {}
         self._copies = KnownCopies(state, allocations, environment_id)
+        self._unconfirmed = UnconfirmedCopies(state, allocations, self._copies, environment_id)
         self._unknown_homes: dict[str, UnknownHome | None] = {}
         self.required = RequiredData(state, allocations, self._copies)
         """The filters for services that are global or request a host."""
@@ -234,9 +236,10 @@ class VolumeHomes:
                 known = {name: self._copies.nearest_to_writers(self._judged_as(name), known[name]) for name in known}
         choices = self._first_choices(launches, known, service_id) if spreads else known
         found = [] if names_host(launches) else list(self._undecided(launches, choices, service_id))
-        found += self._unassigned(service, known) if service and spreads else ()
+        found += self._unassigned(service, known) if service and spreads and not in_place else ()
         for name, homes in known.items():
             vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
+            vacant |= self._unconfirmed.available(name, service_id) if spreads else frozenset()
             if vacant and not in_place:
                 found.append(_volume_filter(name, self._best_vacant(name, vacant, service_id) if spreads else vacant))
             elif not spreads:
@@ -355,7 +358,7 @@ class VolumeHomes:
         """
         if len(homes) < 2:
             return homes
-        own = homes & self._own(name, service_id)
+        own = self._unconfirmed.confirmed_first(name, service_id, homes & self._own(name, service_id))
         if len(own) > self._replicas(service_id):
             in_use = self._allocations.volume_users.get((self._environment_id, name), ())
             own = own.intersection(host_id for host_id, user in in_use if user == service_id) or own
@@ -373,20 +376,10 @@ class VolumeHomes:
         return {name: self._best(name, known[name], service_id) for name in known if not self._own(name, service_id)}
 
     def _unassigned(self, service: Service, names: Iterable[str]) -> Iterator[Filter]:
-        """Yield a filter for each volume of which the search has given a service more copies than it has replicas.
-
-        The search after feature level 4 gives a service every copy that it may have used, including those that only
-        others have written to. Since the service has data per host, its host rules choose among them.
-        """
-        launches = _launches(service)
-        if not service.has_found_copies or self._allocations.by_service.get(service.id):
-            return
-        allowed = [
-            host.id for host in self._hosts if all(allows_host(one.labels, host.rule_labels) for one in launches)
-        ]
-        for name in sorted(writable_sources(launches).intersection(names)):
-            if len(own := self._own(name, service.id).intersection(allowed)) > self._replicas(service.id):
-                yield UnassignedCopies(name, own)
+        """Yield a filter for each volume among whose unconfirmed copies a service's writers would have to choose."""
+        for name in sorted(writable_sources(_launches(service)).intersection(names)):
+            if hosts := self._unconfirmed.ambiguous(name, service):
+                yield UnassignedCopies(name, hosts)
 
     def _undecided(
         self, launches: Sequence[LaunchConfig], best: Mapping[str, frozenset[int]], service_id: int | None
@@ -454,12 +447,13 @@ class VolumeHomes:
     def _best_vacant(self, name: str, vacant: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the best of the `vacant` homes, which have no container of a service with data per host.
 
-        The best are those that the service has left itself. The worst are those that only a global service has, since
-        that creates an empty volume on every host.
+        The best are those that the service has left itself, then those that it may have left. The worst are those that
+        only a global service has, since that creates an empty volume on every host.
         """
         leavers = self._left_behind.get(name, {})
         if own := frozenset(each for each in vacant if (service_id or 0) in leavers.get(each, ())):
-            return own
+            return self._unconfirmed.confirmed_first(name, service_id, own)
+        vacant = self._unconfirmed.available(name, service_id) or vacant
         users = self._users.get(name, ())[:MAX_LINKED]
         in_use = (self._allocations.volumes_of_service.get((each.id, name), ()) for each in users)
         left = (host_id for host_id, ids in leavers.items() if ids)

@@ -12,12 +12,16 @@ from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.state.resources.volume_limits import MAX_VOLUME_USES
 from node.state.rules.affinity import pinned_to
+from node.state.rules.unrecorded_data import UnrecordedData, plan_mark
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.test_data_rules import DOWN, OLDER, PER_HOST, forgotten, running, scale_up, stopped, upgrade
 from tests.node.api.test_existing_volumes import GLOBAL, PROJECT, Site
 from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after, hosts
 from tests.node.plan.leader.services.test_lifecycle import live
 from tests.node.state.rules.test_requested_hosts import RAISE, UP
+
+NOT_ON_H1 = {"io.rancher.scheduler.affinity:host_label_ne": "db=no"}
+"""A host rule for tests that give h1 the label `db=no`."""
 
 
 def search_of(site: Site) -> DataSearch:
@@ -188,7 +192,7 @@ def beside_global_service(mount: str, *, replicas: int, keeps: int) -> Site:
 
     The global service has `mount`, and leaves its own copies empty if that is read-only.
     """
-    config, state = launch(data_volumes=("db:/data",), labels=PER_HOST), done(OLDER, CLOSE)
+    config, state = launch(data_volumes=(mount.removesuffix(":ro"),), labels=PER_HOST), done(OLDER, CLOSE)
     state = after(with_service(done(state, c.SetHostState(id=2, state="inactive")), scale=1, launch=config))
     state = after(state, c.SetHostState(id=2, state="active"), c.UpdateService(id=1, scale=replicas), OPEN)
     written = hosts(state)
@@ -199,6 +203,7 @@ def beside_global_service(mount: str, *, replicas: int, keeps: int) -> Site:
     for number in (1, 2, 3):
         size = 0 if mount.endswith(":ro") and number not in written else 1
         site.engines[node_id(number)].named_volumes["db"] = EngineVolume("db", True, size)
+        site.engines[node_id(number)].folders["/srv/db"] = bool(size)
     return site
 
 
@@ -220,7 +225,7 @@ async def test_replicas_pass_over_the_empty_copies_of_a_reader(replicas: int, ke
         (2, {}, []),
         (3, {}, [1, 2, 3]),
         (1, pinned_to("h3", {}), [3]),
-        (2, {"io.rancher.scheduler.affinity:host_label_ne": "db=no"}, [2, 3]),
+        (2, NOT_ON_H1, [2, 3]),
     ],
 )
 async def test_replicas_do_not_choose_among_a_writers_copies(
@@ -231,8 +236,63 @@ async def test_replicas_do_not_choose_among_a_writers_copies(
     await search_of(site).attempt()
     if rule:
         assert await upgrade(site, {"labels": PER_HOST | rule}) == 202
-    state = after(site.replica.state, c.UpdateService(id=1, scale=scale))
-    assert (replicas_on(state), state.services[1].has_found_copies) == (placed, not placed)
+    assert replicas_on(after(site.replica.state, c.UpdateService(id=1, scale=scale))) == placed
+
+
+def with_rule(state: State, rule: dict[str, str], scale: int) -> State:
+    """Replace the scheduling rules of the first service, and scale it."""
+    config = state.services[1].launch
+    labels = {key: value for key, value in config.labels.items() if key in PER_HOST} | rule
+    state = after(state, c.UpgradeService(id=1, launch=replace(config, labels=labels)), c.FinishUpgrade(id=1))
+    return after(state, c.UpdateService(id=1, scale=scale))
+
+
+@pytest.mark.parametrize("mount", ["db:/data", "/srv/db:/data"])
+@pytest.mark.parametrize("keeps", [0, 1])
+@pytest.mark.parametrize("restart", [(DOWN, UP), ()])
+async def test_each_choice_among_found_copies_is_needed_once(
+    mount: str, keeps: int, restart: tuple[c.SingleCommand, ...]
+) -> None:
+    site = beside_global_service(mount, replicas=2, keeps=keeps)
+    site.replica.apply(c.UpdateHost(id=1, labels={"db": "no"}))
+    await search_of(site).attempt()
+    state = after(with_rule(with_rule(site.replica.state, pinned_to("h3", {}), 1), {}, 1), *restart)
+    assert replicas_on(state) == [3]
+    state = after(state, c.UpdateService(id=1, scale=2))
+    assert (replicas_on(state), "one of several copies" in str(state.services[1].message)) == ([3], True)
+    state = after(with_rule(with_rule(state, NOT_ON_H1, 2), {}, 2), DOWN, c.UpdateService(id=1, scale=2))
+    assert replicas_on(state) == [2, 3]
+    assert replicas_on(after(state, c.UpdateService(id=1, scale=3))) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("labels", [{}, PER_HOST])
+@pytest.mark.parametrize("pins", [[3], [2, 3]])
+async def test_service_stays_with_its_chosen_copy(labels: dict[str, str], pins: list[int]) -> None:
+    site = without_records(after(running(labels=labels), DOWN), 2, 3)
+    await search_of(site).attempt()
+    state = site.replica.state
+    for pin in pins:  # A user may try one copy, and then choose the other.
+        state = with_rule(after(state, DOWN), pinned_to(f"h{pin}", {}), 1)
+        assert replicas_on(state) == [pin]
+    if len(pins) == 1:
+        assert replicas_on(after(with_rule(state, {}, 1), DOWN, UP)) == pins
+
+
+async def test_repeated_search_marks_no_copy_again() -> None:
+    site = beside_global_service("db:/data", replicas=2, keeps=1)
+    await search_of(site).attempt()
+    state = site.replica.state
+    assert [host.unconfirmed_users for host in state.hosts.values()] == [{"db": (1,)}, {"db": (1,)}, {}]
+    assert plan_mark(UnrecordedData(state.services[1], "db", frozenset({3})), state.hosts.values()) is None
+
+
+def test_mark_ends_with_its_copy_or_a_container_that_mounts_it() -> None:
+    state = with_service(with_stack(grown(1)), scale=0, launch=launch(data_volumes=("db:/data",)))
+    state = with_service(state, "other", scale=0)
+    for service_id, name in ((1, "db"), (2, "db"), (1, "earlier"), (1, "removed")):
+        state = done(state, c.MarkUnconfirmedCopies(service_id=service_id, name=name, host_ids=(1,)))
+    state = after(state, UP, c.ForgetVolume(host_id=1, name="removed"))
+    assert state.hosts[1].unconfirmed_users == {"db": (2,), "earlier": (1,)}
 
 
 def test_replicas_return_to_copies_that_a_neighbour_has_used_last() -> None:
@@ -275,7 +335,7 @@ async def test_caller_without_privileges_learns_no_forgotten_folder(role: str, a
     assert (await scale_up(site)).status == 403
 
 
-@pytest.mark.parametrize("mount", ["/srv/db/pub:/data:ro", "/srv:/data:ro", "/srv/db/pub:/data"])
+@pytest.mark.parametrize("mount", ["/srv/db/pub:/data:ro", "/srv:/data:ro"])
 def test_folder_that_overlaps_data_per_host_may_be_on_any_of_those_hosts(mount: str) -> None:
     config = launch(data_volumes=("/srv/db:/data",), labels=PER_HOST)
     state = after(with_service(with_stack(grown(3)), scale=3, launch=config))

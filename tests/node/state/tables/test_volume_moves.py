@@ -105,6 +105,12 @@ def test_number_of_a_replica_moves_with_its_data() -> None:
     assert (state.hosts[1].volume_slots, state.hosts[2].volume_slots) == ({}, {"db": 1})
 
 
+def test_unconfirmed_user_moves_with_its_copy() -> None:
+    state = done(on_h1(("db:/a",), ()), c.MarkUnconfirmedCopies(service_id=2, name="db", host_ids=(1,)))
+    state = done(settled(done(state, c.Batch(commands=(MOVE, step("copying"), step("stopping"))))), step("done"))
+    assert (state.hosts[1].unconfirmed_users, state.hosts[2].unconfirmed_users) == ({}, {"db": (2,)})
+
+
 def test_all_users_of_a_volume_are_recorded_on_its_new_host() -> None:
     state = done(on_h1(("db:/a",), ("db:/b",)), c.Batch(commands=(MOVE, step("copying"), step("stopping"))))
     target = done(settled(state), step("done")).hosts[2]

@@ -1,0 +1,64 @@
+"""Keeps the scheduler from guessing among the copies that the search after feature level 4 has found.
+
+Such a copy is *unconfirmed* for a service that may have left it, until the service gets a container there: it may as
+well have only the files of another service. Copies that the service is known to have used come first. A service with
+data per host takes unconfirmed ones only if it needs all that its host rules allow: those rules are the user's choice.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from functools import cached_property
+
+from node.model import Service, State
+from node.plan.leader.placement.known_copies import KnownCopies
+from node.state import Allocations
+from node.state.rules.affinity import allows_host
+from node.state.units import launches_of
+
+
+class UnconfirmedCopies:
+    """The `Host.unconfirmed_users` of one environment, during one plan. All sets hold host ids."""
+
+    def __init__(self, state: State, allocations: Allocations, copies: KnownCopies, environment_id: int) -> None:
+        self._state = state
+        self._allocations = allocations
+        self._copies = copies
+        self._environment_id = environment_id
+
+    def available(self, name: str, service_id: int | None) -> frozenset[int]:
+        """Return the hosts that a service's rules allow, and whose copy of `name` is unconfirmed for it."""
+        hosts = self._unconfirmed(name, service_id)
+        return self._allowed(self._state.services[service_id], hosts) if service_id and hosts else frozenset()
+
+    def confirmed_first(self, name: str, service_id: int | None, own: frozenset[int]) -> frozenset[int]:
+        """Return those of a service's `own` copies that are confirmed and that its rules allow, or else all."""
+        hosts = self._unconfirmed(name, service_id)
+        return (self._allowed(self._state.services[service_id], own - hosts) or own) if service_id and hosts else own
+
+    def ambiguous(self, name: str, service: Service) -> frozenset[int]:
+        """Return the `available` copies if there are several, and more than the replicas without a confirmed copy."""
+        if len(hosts := self.available(name, service.id)) < 2:
+            return frozenset()
+        own = (host_id for host_id, users in self._copies.users(name).items() if service.id in users)
+        return hosts if len(hosts | self._allowed(service, own)) > service.scale else frozenset()
+
+    def _unconfirmed(self, name: str, service_id: int | None) -> frozenset[int]:
+        """A container that was placed earlier in this plan confirms its copy too."""
+        marked = self._marked.get((name, service_id or 0), frozenset())
+        return marked.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
+
+    def _allowed(self, service: Service, host_ids: Iterable[int]) -> frozenset[int]:
+        launches = launches_of(service.launch, service.sidekicks)
+        hosts = filter(None, map(self._state.hosts.get, host_ids))
+        return frozenset(row.id for row in hosts if all(allows_host(one.labels, row.rule_labels) for one in launches))
+
+    @cached_property
+    def _marked(self) -> dict[tuple[str, int], frozenset[int]]:
+        """(volume or folder, service id) → hosts."""
+        found = defaultdict[tuple[str, int], set[int]](set)
+        hosts = self._state.hosts.values()
+        for host in (each for each in hosts if each.environment_id == self._environment_id and each.removed is None):
+            for name, users in host.unconfirmed_users.items():
+                for user in users:
+                    found[name, user].add(host.id)
+        return {key: frozenset(ids) for key, ids in found.items()}
