@@ -487,39 +487,60 @@ def test_database_without_any_recorded_copy_does_not_start_empty(previous: Insta
         assert database.sql(home, "SELECT n FROM rows") == "7"
 
 
+PER_HOST_SERVER = SERVER | {"labels": {"corral.volumes": "per-host"}}
+
+
+def _search_beside_global_service(installed: Installed, tmp_path: Path, **options: object) -> Database:
+    """Stop a per-host database on h3, let a global service with `options` take its record, and finish the upgrade."""
+    lab, database = installed.cluster.lab, Database(installed.cluster, "older")
+    lab.load("postgres", *HOSTS)
+    offer_libraries(installed)
+    agent = {"image": "nginx:1.8-alpine", "labels": {"io.rancher.scheduler.global": "true"}, **options}
+
+    def run(*words: str, **services: object) -> None:
+        lab.exec("h1", ["tee", "/run/older.yaml"], input=json.dumps({"services": services, "volumes": {"data": {}}}))
+        compose = ("compose", "-p", "older", "-f", "/run/older.yaml") if services else ()
+        lab.exec("h1", [CORRAL, *compose, *words], timeout=PATIENCE)
+
+    for host in HOSTS[:2]:
+        run("host", "deactivate", host)
+    run("up", "-d", db=PER_HOST_SERVER)
+    database.wait_ready("h3")
+    database.sql("h3", "CREATE TABLE rows AS SELECT 7 AS n")
+    for host in HOSTS[:2]:
+        run("host", "activate", host)
+    run("up", "-d", db=PER_HOST_SERVER, agent=agent)
+    run("scale", "db=0", db=PER_HOST_SERVER, agent=agent)
+    run("rm", "--force", "agent", db=PER_HOST_SERVER, agent=agent)  # Corral 0.4 gives it the record on each host.
+    eventually(lambda: not database.servers(), "the agents are removed")
+
+    installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
+    installed.upgrade("h1", "--finish").check_returncode()
+    eventually(lambda: "older_data (older/db)" in _removal_error(installed, "h3"), "the copy is recorded")
+    return database
+
+
+@pytest.mark.tier(4)
+def test_per_host_database_keeps_its_choice_among_a_global_writers_copies(previous: InstallDir, tmp_path: Path) -> None:
+    with _running(previous, tmp_path) as installed:
+        command = ["sh", "-c", "touch /data/seen; exec nginx -g 'daemon off;'"]
+        database = _search_beside_global_service(installed, tmp_path, volumes=["data:/data"], command=command)
+        database.compose("up -d --on h3", db=PER_HOST_SERVER).check_returncode()
+        for words in ("scale db=1", "up -d --anywhere", "scale db=0", "scale db=1"):
+            database.compose(words, db=PER_HOST_SERVER).check_returncode()
+        assert database.home() == "h3"
+        database.wait_ready("h3")
+        assert database.sql("h3", "SELECT n FROM rows") == "7"
+        installed.cluster.node("h1", "service", "scale", "older/db=2", "--no-wait")
+        eventually(lambda: "one of several copies" in installed.cluster.node("h1", "problems", check=False), "it waits")
+        assert database.servers() == ["db"]
+
+
 @pytest.mark.tier(4)
 def test_per_host_database_passes_over_a_global_readers_copies(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
-        lab, database = installed.cluster.lab, Database(installed.cluster, "older")
-        lab.load("postgres", *HOSTS)
-        offer_libraries(installed)
-        server = SERVER | {"labels": {"corral.volumes": "per-host"}}
-        labels = {"io.rancher.scheduler.global": "true"}
-        reader = {"image": "nginx:1.8-alpine", "volumes": ["data:/data:ro"], "labels": labels}
-
-        def run(*words: str, **services: object) -> None:
-            lab.exec(
-                "h1", ["tee", "/run/older.yaml"], input=json.dumps({"services": services, "volumes": {"data": {}}})
-            )
-            compose = ("compose", "-p", "older", "-f", "/run/older.yaml") if services else ()
-            lab.exec("h1", [CORRAL, *compose, *words], timeout=PATIENCE)
-
-        for host in HOSTS[:2]:
-            run("host", "deactivate", host)
-        run("up", "-d", db=server)
-        database.wait_ready("h3")
-        database.sql("h3", "CREATE TABLE rows AS SELECT 7 AS n")
-        for host in HOSTS[:2]:
-            run("host", "activate", host)
-        run("up", "-d", db=server, reader=reader)
-        run("scale", "db=0", db=server, reader=reader)
-        run("rm", "--force", "reader", db=server, reader=reader)  # Corral 0.4 gives it the record on each host.
-        eventually(lambda: not database.servers(), "the readers are removed")
-
-        installed.upgrade("h1", write_wheel(tmp_path, VERSION)).check_returncode()
-        installed.upgrade("h1", "--finish").check_returncode()
-        eventually(lambda: "older_data (older/db)" in _removal_error(installed, "h3"), "the copy is recorded")
-        database.compose("scale db=1", db=server).check_returncode()
+        database = _search_beside_global_service(installed, tmp_path, volumes=["data:/data:ro"])
+        database.compose("scale db=1", db=PER_HOST_SERVER).check_returncode()
         assert database.home() == "h3"
         database.wait_ready("h3")
         assert database.sql("h3", "SELECT n FROM rows") == "7"
