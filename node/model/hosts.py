@@ -165,7 +165,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     unconfirmed_users: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
     """A volume or folder on this host → the ids of the services that may have left it at feature level 4.
 
-    A service's entry ends when it gets a container with that data here.
+    A service's entry ends when one of its containers leaves that data here, which is then recorded in `volumes`.
     """
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""

@@ -1788,8 +1788,8 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "choice among the copies that were found after level 4 is forgotten",
-        "node.state.tables.containers",
-        "txn.put(confirm_copies(host, service))",
+        "node.state.resources.volume_copies",
+        "host = _confirm_copies(host, row)",
         "pass",
         ("services",),
     ),

@@ -180,6 +180,7 @@ def record_copies(state: State, host: Host, row: Container, names: Sequence[str]
     """Return `host` with the volumes and folders `names` recorded as data of the container `row`; see `record_uses`."""
     is_everywhere = _runs_globally(state, row)
     writable = writable_sources([row.launch]) if is_everywhere else set(names)
+    host = _confirm_copies(host, row)
     return record_uses(state, host, row.service_id or 0, names, writable, is_everywhere=is_everywhere)
 
 
@@ -208,11 +209,12 @@ def record_uses(
     return with_volumes_of(state, host, user, taken)
 
 
-def confirm_copies(host: Host, service: Service) -> Host:
-    """Return `host` without a service among the `unconfirmed_users` of the data that its containers mount."""
-    names, users = set(data_of(service)), dict(host.unconfirmed_users)
-    for name in names.intersection(users):
-        users[name] = tuple(each for each in users[name] if each != service.id)
+def _confirm_copies(host: Host, row: Container) -> Host:
+    """Return `host` without a container's service among the `unconfirmed_users` of the data that it has mounted."""
+    if not (users := dict(host.unconfirmed_users)):
+        return host
+    for name in users.keys() & local_data(row.launch):
+        users[name] = tuple(each for each in users[name] if each != row.service_id)
     return replace(host, unconfirmed_users={name: ids for name, ids in users.items() if ids})
 
 
@@ -243,6 +245,7 @@ def inherit_users(state: State, target: Host, source: Host, rows: Iterable[Conta
     for name, owner in (each for each in source.volumes if each[0] in users):
         users[name] |= left_by(state, source, name, owner)
     for row in (each for each in rows if not _runs_globally(state, each)):
+        source = _confirm_copies(source, row)
         for name in users.keys() & local_data(row.launch):
             users[name].add(row.service_id or 0)
     others = {name: sorted(users[name] - {owner}) for name, owner in target.volumes if name in users}

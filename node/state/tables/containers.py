@@ -51,7 +51,7 @@ from node.state.resources.slot_volumes import (
     slot_number,
     with_slot_volumes,
 )
-from node.state.resources.volume_copies import confirm_copies, record_copies
+from node.state.resources.volume_copies import record_copies
 from node.state.resources.volumes import (
     allows_overlap,
     local_data,
@@ -175,15 +175,13 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         run = msgspec.structs.replace(service.runs[-1], container_id=row.id, message="")
         service = msgspec.structs.replace(service, runs=(*service.runs[:-1], run))
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
-    if (host := txn.table(Host)[command.placement.host_id]).unconfirmed_users:
-        txn.put(confirm_copies(host, service))
     if command.keeps_primary:
         return _renew_sidekicks(txn, command, row, predecessors)
     txn.put(row)
     _add_sidekicks(txn, command, row, predecessors, {"": row})
     for old in sorted(predecessors, key=lambda each: each.id):
         _hold_successor(txn, service, old, row)
-    if predecessors or txn.table(Host)[host.id].anonymous_volumes:
+    if predecessors or txn.table(Host)[command.placement.host_id].anonymous_volumes:
         for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
             _inherit_anonymous_volumes(txn, part, slot_number(service.launch, part.number), predecessors)
     return Done("container", row.id)

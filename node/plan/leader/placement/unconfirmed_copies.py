@@ -1,6 +1,6 @@
 """Keeps the scheduler from guessing among the copies that the search after feature level 4 has found.
 
-Such a copy is *unconfirmed* for a service that may have left it, until the service gets a container there: it may as
+Such a copy is *unconfirmed* for a service that may have left it, until the service has a container there: it may as
 well have only the files of another service. Copies that the service is known to have used come first. A service with
 data per host takes unconfirmed ones only if it needs all that its host rules allow: those rules are the user's choice.
 """
@@ -25,14 +25,20 @@ class UnconfirmedCopies:
         self._copies = copies
         self._environment_id = environment_id
 
+    def hosts(self, name: str, service_id: int | None) -> frozenset[int]:
+        """Return the hosts whose copy of `name` is unconfirmed for a service, and not used by its containers."""
+        marked = self._marked.get((name, service_id or 0), frozenset())
+        in_use = self._allocations.volume_users.get((self._environment_id, name), {})
+        return frozenset(host_id for host_id in marked if (host_id, service_id) not in in_use)
+
     def available(self, name: str, service_id: int | None) -> frozenset[int]:
-        """Return the hosts that a service's rules allow, and whose copy of `name` is unconfirmed for it."""
-        hosts = self._unconfirmed(name, service_id)
+        """Return those of the unconfirmed `hosts` that the service's rules allow."""
+        hosts = self.hosts(name, service_id)
         return self._allowed(self._state.services[service_id], hosts) if service_id and hosts else frozenset()
 
     def confirmed_first(self, name: str, service_id: int | None, own: frozenset[int]) -> frozenset[int]:
         """Return those of a service's `own` copies that are confirmed and that its rules allow, or else all."""
-        hosts = self._unconfirmed(name, service_id)
+        hosts = self.hosts(name, service_id)
         return (self._allowed(self._state.services[service_id], own - hosts) or own) if service_id and hosts else own
 
     def ambiguous(self, name: str, service: Service) -> frozenset[int]:
@@ -41,11 +47,6 @@ class UnconfirmedCopies:
             return frozenset()
         own = (host_id for host_id, users in self._copies.users(name).items() if service.id in users)
         return hosts if len(hosts | self._allowed(service, own)) > service.scale else frozenset()
-
-    def _unconfirmed(self, name: str, service_id: int | None) -> frozenset[int]:
-        """A container that was placed earlier in this plan confirms its copy too."""
-        marked = self._marked.get((name, service_id or 0), frozenset())
-        return marked.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
 
     def _allowed(self, service: Service, host_ids: Iterable[int]) -> frozenset[int]:
         launches = launches_of(service.launch, service.sidekicks)

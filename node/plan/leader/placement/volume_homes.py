@@ -387,13 +387,14 @@ class VolumeHomes:
         """Yield a filter for each volume with several `best` homes, even if a unit's host rules allow only one.
 
         The unit's other data does not choose either: it may be on the host with an empty copy.
-        Any copy will do if the service has a replica for each of its own. Of the copies that other services keep on
-        each host, any will do that all users share, unless the unit writes and a copy was left behind, perhaps by its
-        predecessor.
+        Any copy will do if the service has a replica for each of its own, and all are confirmed. Of the copies that
+        other services keep on each host, any will do that all users share, unless the unit writes and a copy was left
+        behind, perhaps by its predecessor.
         """
         written = writable_sources(launches)
         for name in (name for each in launches for name in local_data(each) if len(best.get(name, ())) > 1):
-            if self._own(name, service_id) and len(best[name]) <= self._replicas(service_id):
+            is_confirmed = self._own(name, service_id) and not best[name] & self._unconfirmed.hosts(name, service_id)
+            if is_confirmed and len(best[name]) <= self._replicas(service_id):
                 continue
             hosts, data = best[name], self._judged_as(name)
             may_return = name in written and (data in self._left_behind or self._copies.unclaimed(data))
@@ -447,11 +448,12 @@ class VolumeHomes:
     def _best_vacant(self, name: str, vacant: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the best of the `vacant` homes, which have no container of a service with data per host.
 
-        The best are those that the service has left itself, then those that it may have left. The worst are those that
-        only a global service has, since that creates an empty volume on every host.
+        The best are those that the service has left or is leaving, then those that it may have left. The worst are
+        those that only a global service has, since that creates an empty volume on every host.
         """
         leavers = self._left_behind.get(name, {})
-        if own := frozenset(each for each in vacant if (service_id or 0) in leavers.get(each, ())):
+        left_itself = (each for each in vacant if (service_id or 0) in leavers.get(each, ()))
+        if own := vacant.intersection(chain(left_itself, self._own(name, service_id))):
             return self._unconfirmed.confirmed_first(name, service_id, own)
         vacant = self._unconfirmed.available(name, service_id) or vacant
         users = self._users.get(name, ())[:MAX_LINKED]

@@ -17,7 +17,8 @@ from tests.fakes.states import done, grown, launch, node_id, with_service, with_
 from tests.node.api.test_data_rules import DOWN, OLDER, PER_HOST, forgotten, running, scale_up, stopped, upgrade
 from tests.node.api.test_existing_volumes import GLOBAL, PROJECT, Site
 from tests.node.plan.leader.placement.test_volume_homes import CLOSE, OPEN, after, hosts
-from tests.node.plan.leader.services.test_lifecycle import live
+from tests.node.plan.leader.services.test_lifecycle import live, planned
+from tests.node.plan.leader.services.test_moving import without_docker
 from tests.node.state.rules.test_requested_hosts import RAISE, UP
 
 NOT_ON_H1 = {"io.rancher.scheduler.affinity:host_label_ne": "db=no"}
@@ -278,6 +279,33 @@ async def test_service_stays_with_its_chosen_copy(labels: dict[str, str], pins: 
         assert replicas_on(after(with_rule(state, {}, 1), DOWN, UP)) == pins
 
 
+@pytest.mark.parametrize("mount", ["db:/data", "/srv/db:/data"])
+async def test_replica_waits_for_its_copy_while_docker_cannot_remove_its_predecessor(mount: str) -> None:
+    site = Site(1, 2, state=running(mount, labels=PER_HOST))
+    site.engines[node_id(2)].folders["/srv/db"] = True
+    await search_of(site).attempt()
+    state = without_docker(site.replica.state, "hangs", runs=True)
+    state = planned(done(state, c.SetContainerDesired(id=1, desired="removed", why="test")))
+    assert 2 not in {row.host_id for row in state.containers.values()}
+
+
+async def test_container_that_never_ran_confirms_no_copy() -> None:
+    site = beside_global_service("db:/data", replicas=2, keeps=1)
+    site.replica.apply(c.UpdateHost(id=1, labels={"db": "no"}))
+    await search_of(site).attempt()
+    state = planned(done(with_rule(site.replica.state, NOT_ON_H1, 1), c.UpdateService(id=1, scale=2)))
+    assert replicas_on(state) == [2, 3]
+    assert replicas_on(with_rule(after(done(state, UP)), {}, 2)) == [3]
+
+
+@pytest.mark.parametrize(("mount", "labels"), [("db:/data", {"corral.volumes": "shared"}), ("db:/data:ro", {})])
+async def test_replicas_that_share_their_data_do_not_choose_a_copy(mount: str, labels: dict[str, str]) -> None:
+    site = without_records(after(running(mount, labels=labels), c.UpdateService(id=1, scale=2), DOWN), 2, 3)
+    await search_of(site).attempt()
+    state = after(site.replica.state, c.UpdateService(id=1, scale=2))
+    assert (replicas_on(state), replicas_on(with_rule(state, pinned_to("h3", labels), 2))) == ([], [3, 3])
+
+
 async def test_repeated_search_marks_no_copy_again() -> None:
     site = beside_global_service("db:/data", replicas=2, keeps=1)
     await search_of(site).attempt()
@@ -286,12 +314,12 @@ async def test_repeated_search_marks_no_copy_again() -> None:
     assert plan_mark(UnrecordedData(state.services[1], "db", frozenset({3})), state.hosts.values()) is None
 
 
-def test_mark_ends_with_its_copy_or_a_container_that_mounts_it() -> None:
+def test_mark_ends_with_its_copy_or_once_the_service_has_used_it() -> None:
     state = with_service(with_stack(grown(1)), scale=0, launch=launch(data_volumes=("db:/data",)))
     state = with_service(state, "other", scale=0)
     for service_id, name in ((1, "db"), (2, "db"), (1, "earlier"), (1, "removed")):
         state = done(state, c.MarkUnconfirmedCopies(service_id=service_id, name=name, host_ids=(1,)))
-    state = after(state, UP, c.ForgetVolume(host_id=1, name="removed"))
+    state = after(after(state, UP), DOWN, c.ForgetVolume(host_id=1, name="removed"))
     assert state.hosts[1].unconfirmed_users == {"db": (2,), "earlier": (1,)}
 
 

@@ -106,7 +106,9 @@ def test_number_of_a_replica_moves_with_its_data() -> None:
 
 
 def test_unconfirmed_user_moves_with_its_copy() -> None:
-    state = done(on_h1(("db:/a",), ()), c.MarkUnconfirmedCopies(service_id=2, name="db", host_ids=(1,)))
+    state = on_h1(("db:/a",), ())
+    for service_id in (1, 2):  # The first one uses the copy.
+        state = done(state, c.MarkUnconfirmedCopies(service_id=service_id, name="db", host_ids=(1,)))
     state = done(settled(done(state, c.Batch(commands=(MOVE, step("copying"), step("stopping"))))), step("done"))
     assert (state.hosts[1].unconfirmed_users, state.hosts[2].unconfirmed_users) == ({}, {"db": (2,)})
 
