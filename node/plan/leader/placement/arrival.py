@@ -20,6 +20,7 @@ from node.state.resources.migration_groups import (
     migration_groups_on,
     replaced_units,
 )
+from node.state.resources.volume_copies import inherit_users
 from node.state.rules.affinity import allows_host
 from node.state.rules.untracked_data import explain_untracked, find_untracked_data
 from node.state.units import launches_of
@@ -57,7 +58,8 @@ def check_arrival(state: State, source: Host, target: Host, group: MigrationGrou
             allocations.add(row)
             yield
     check_target(source, target, group, allocations.rows_on_host[target.id].values())
-    hosts = {host.id: host for host in after_move(source, target, group, state.last_at)}
+    emptied, filled = after_move(source, target, group, state.last_at)
+    hosts = {source.id: emptied, target.id: inherit_users(state, filled, source, group.rows, group.volumes)}
     plan = PlanBuilder(replace(state, hosts=state.hosts | hosts), state.last_at, Random(0), allocations)
     for first, *_ in (unit for unit in units if unit[0].desired != "removed"):
         service = state.services[first.service_id or 0]

@@ -9,10 +9,12 @@ from node import commands as c
 from node.capabilities.volumes.data_search import NAMES_PER_REQUEST, RETRY_INTERVAL, DataSearch
 from node.model import State
 from node.model.hosts import DATA_SEARCH_LABEL
+from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
 from node.ports import EngineVolume
 from node.state.resources.volume_limits import MAX_VOLUME_USES
 from node.state.rules.affinity import pinned_to
 from node.state.rules.unrecorded_data import UnrecordedData, plan_mark
+from node.steps import finish
 from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.test_data_rules import DOWN, OLDER, PER_HOST, forgotten, running, scale_up, stopped, upgrade
 from tests.node.api.test_existing_volumes import GLOBAL, PROJECT, Site
@@ -304,6 +306,15 @@ async def test_replicas_that_share_their_data_do_not_choose_a_copy(mount: str, l
     await search_of(site).attempt()
     state = after(site.replica.state, c.UpdateService(id=1, scale=2))
     assert (replicas_on(state), replicas_on(with_rule(state, pinned_to("h3", labels), 2))) == ([], [3, 3])
+
+
+async def test_found_copy_does_not_block_the_move_of_a_shared_volume() -> None:
+    config = launch(data_volumes=("db:/data:ro",), labels=PER_HOST)
+    site = Site(1, 2, state=after(with_service(running(labels=PER_HOST), "backup", scale=1, launch=config)))
+    await search_of(site).attempt()
+    state = site.replica.state
+    (group,) = find_migration_groups(state, state.hosts[1])
+    finish(check_arrival(state, state.hosts[1], state.hosts[3], group))
 
 
 async def test_repeated_search_marks_no_copy_again() -> None:
