@@ -54,6 +54,8 @@ TOO_MUCH = Refused(
     "one stack or service after the other",
 )
 """The refusal of a change that exceeds MAX_WRITES."""
+MAX_TIME = 2**64 - 1
+"""The latest time in epoch ms that the state can hold: the largest integer of MessagePack."""
 
 RowT = TypeVar("RowT", bound=Row)
 RowWrite = tuple[Table, Any, Any]
@@ -97,6 +99,10 @@ class Txn:
     def begin(self, at: int) -> None:
         """Start the next command, which the leader accepted at `at`."""
         self.at = at
+
+    def deadline(self, duration_ms: int) -> int:
+        """Return the time `duration_ms` after `at`, capped at MAX_TIME so that a snapshot can still encode it."""
+        return min(self.at + duration_ms, MAX_TIME)
 
     def bound_writes(self, limit: float) -> None:
         """Allow at most `limit` further row writes; beyond that, `put` and `drop` raise RefusedError.

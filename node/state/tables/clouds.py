@@ -101,7 +101,7 @@ def claim_machine(txn: Txn, command: ClaimMachine) -> Done:
         uses_left=1,
     )
     made = create_token(txn, token)
-    txn.put(replace(row, asked=txn.at, quiet_after=txn.at + command.quiet_ms, token=made.id, message=""))
+    txn.put(replace(row, asked=txn.at, quiet_after=txn.deadline(command.quiet_ms), token=made.id, message=""))
     return Done("machine", row.id)
 
 

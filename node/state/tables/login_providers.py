@@ -138,7 +138,7 @@ def _record(txn: Txn, provider: LoginProvider, row: ExternalAccount, command: Ad
     _check_identities(provider.kind, (command.identity,), "identity")
     _check_identities(provider.kind, command.groups, "groups")
     check_secret(txn, CLUSTER_WIDE, command.secret)
-    until = txn.at + command.valid_ms if command.valid_ms > 0 else 0
+    until = txn.deadline(command.valid_ms) if command.valid_ms > 0 else 0
     txn.put(
         replace(
             row,

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from node.commands import ClaimMachine, ReportMachine
 from node.model import MachineInstance
+from node.state import decode_state, encode_state
 from protocol.seal import public_of
 from tests.fakes.replica import ME
 from tests.fakes.sealed import PRIVATE
@@ -62,6 +63,13 @@ def test_mistakes_are_refused_before_anything_is_paid_for(
 def test_labels_with_which_no_machine_could_join_are_refused(typed: Typed, served: Served, labels: list[str]) -> None:
     assert "labels" in typed(*CREATE, *(f"--label={each}" for each in labels)).err
     assert not served.replica.state.machines
+
+
+def test_longest_grace_period_fits_into_a_snapshot(typed: Typed, served: Served) -> None:
+    typed(*CREATE)
+    claim = ClaimMachine(id=1, token_uuid="t", token_id="t", secret_hash=b"", expires=1 << 50, quiet_ms=2**64 - 1)
+    served.replica.apply(claim)
+    assert decode_state(encode_state(served.replica.state)).machines[1].asked is not None
 
 
 def test_host_goes_with_its_machine_after_a_question(

@@ -9,7 +9,7 @@ from node import commands as c
 from node.auth.sessions import SESSION_MS, Session, account_of
 from node.commands import AnyCommand
 from node.model import ExternalIdentity, MemberRole, Refused, State
-from node.state import apply, decode_state
+from node.state import apply, decode_state, encode_state
 from node.state.tables.accounts import MAX_PREFERENCES, MAX_REVOKED_SESSIONS, PROVIDER_SETTING
 from node.state.tables.members import all_accounts, find_account, is_member, roles_in
 from tests.fakes.states import done, found
@@ -82,6 +82,13 @@ def test_last_administrator_cannot_be_taken_away_while_access_is_controlled() ->
     state = with_account(state, kind="admin")
     assert done(state, c.SetAccountState(id=1, state="inactive")).accounts[1].state == "inactive"
     assert refusal(state, c.SetAccountState(id=1, state="removed")).code == "Conflict"
+
+
+def test_longest_confirmation_fits_into_a_snapshot() -> None:
+    state = done(found(), c.DraftProvider(uuid="p", kind="githubconfig", settings="{}", realm="a"))
+    person = ExternalIdentity(type="github_user", id="1")
+    state = done(state, c.AdmitPerson(uuid="a", provider_id=1, identity=person, valid_ms=2**64 - 1, sets_up=True))
+    assert decode_state(encode_state(state)).external_accounts == state.external_accounts
 
 
 @pytest.mark.parametrize("has_local", [False, True])
