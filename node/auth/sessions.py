@@ -6,12 +6,17 @@ of the account; a logout revokes one session.
 `keys` are the cluster's signing keys: the first signs, and any of them verifies.
 """
 
+from base64 import urlsafe_b64encode
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from node.model import Account, SparedSession, State
 from node.state.tables.members import find_account
+
+if TYPE_CHECKING:
+    import jwt
 
 SESSION_MS = 57_600_000
 """The lifetime of a session token in milliseconds: 16 hours."""
@@ -37,6 +42,16 @@ class Session(msgspec.Struct, frozen=True):
     """Expiry time, in milliseconds since the epoch."""
 
 
+def as_jwk(key: bytes) -> "jwt.PyJWK":
+    """Return a signing key as the symmetric JSON Web Key (RFC 7518, section 6.4) with which PyJWT signs and verifies.
+
+    The JWK is bound to HS256. PyJWT deprecates keys that are passed as plain bytes.
+    """
+    import jwt
+
+    return jwt.PyJWK({"kty": "oct", "k": urlsafe_b64encode(key).rstrip(b"=").decode()}, _ALGORITHM)
+
+
 def issue_session(
     keys: Sequence[bytes], account: Account, *, cluster_id: str, session_id: str, now_ms: int, ended: int = 0
 ) -> tuple[str, Session]:
@@ -56,7 +71,7 @@ def issue_session(
         "iat": now_ms // 1000,
         "exp": session.ends // 1000,
     }
-    return jwt.encode(claims, keys[0], algorithm=_ALGORITHM), session
+    return jwt.encode(claims, as_jwk(keys[0]), algorithm=_ALGORITHM), session
 
 
 def read_session(keys: Sequence[bytes], token: str, *, cluster_id: str, now_ms: int) -> Session | None:
@@ -69,7 +84,7 @@ def read_session(keys: Sequence[bytes], token: str, *, cluster_id: str, now_ms: 
         try:
             claims = jwt.decode(
                 token,
-                key,
+                as_jwk(key),
                 algorithms=[_ALGORITHM],
                 audience=_AUDIENCE,
                 issuer=cluster_id,

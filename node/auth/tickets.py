@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.auth.ring import SigningKeys
+from node.auth.sessions import as_jwk
 
 LIFETIME_MS = 300_000
 MAX_TOKEN_CHARS = 8192
@@ -21,7 +22,7 @@ def issue(keys: SigningKeys, claims: Mapping[str, Any], now: int) -> str:
     import jwt
 
     times = {"iat": now // 1000, "exp": (now + LIFETIME_MS) // 1000}
-    return jwt.encode({**claims, **times, "aud": AUDIENCE}, keys.signing[0], algorithm="HS256")
+    return jwt.encode({**claims, **times, "aud": AUDIENCE}, as_jwk(keys.signing[0]), algorithm="HS256")
 
 
 def read(keys: SigningKeys, token: str, now: int) -> Mapping[str, Any] | None:
@@ -35,7 +36,7 @@ def read(keys: SigningKeys, token: str, now: int) -> Mapping[str, Any] | None:
             # PyJWT checks everything but the time, which is an argument here.
             claims: dict[str, Any] = jwt.decode(
                 token,
-                key,
+                as_jwk(key),
                 algorithms=["HS256"],
                 audience=AUDIENCE,
                 options={"verify_exp": False, "verify_iat": False, "verify_nbf": False, "require": ["exp", "aud"]},

@@ -1,6 +1,7 @@
 """Sessions: accepted by all nodes of the cluster until they expire or are revoked."""
 
 import base64
+import hmac
 import json
 
 import msgspec
@@ -8,7 +9,7 @@ import pytest
 from hypothesis import given, strategies as st
 
 from node import commands as c
-from node.auth.sessions import MAX_AHEAD_MS, SESSION_MS, Session, account_of, issue_session, read_session
+from node.auth.sessions import MAX_AHEAD_MS, SESSION_MS, Session, account_of, as_jwk, issue_session, read_session
 from node.model import State
 from node.state.tables.members import find_account
 from tests.fakes.states import done, found
@@ -39,6 +40,12 @@ def test_session_lasts_sixteen_hours_and_no_longer() -> None:
     assert session == Session(7, 0, "s1", NOW + SESSION_MS)
     assert account_of(session, state) == state.accounts[7]
     assert read(state, token, NOW + SESSION_MS) is None
+
+
+@given(key=st.binary(min_size=32, max_size=32))
+def test_signature_is_the_hmac_of_the_plain_key_as_in_earlier_releases(key: bytes) -> None:
+    signed, _, signature = issued(with_account(), key=key).rpartition(".")
+    assert base64.urlsafe_b64decode(signature + "=") == hmac.digest(key, signed.encode(), "sha256")
 
 
 def test_session_of_an_older_key_of_the_ring_is_taken_and_of_another_cluster_is_not() -> None:
@@ -94,7 +101,7 @@ def test_token_without_a_signature_or_for_another_purpose_is_refused() -> None:
     import jwt
 
     for changed in ({"aud": "logs"}, {"gen": "0"}, {"sub": "1a²"}, {"exp": None}, {"iat": "x"}, {"jti": 5}):
-        token = jwt.encode({**claims, **changed}, KEYS[0], algorithm="HS256")
+        token = jwt.encode({**claims, **changed}, as_jwk(KEYS[0]))
         assert read(state, token) is None, changed
 
 

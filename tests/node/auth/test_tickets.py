@@ -7,6 +7,7 @@ import jwt
 import pytest
 from hypothesis import given, strategies as st
 
+from node.auth.sessions import as_jwk
 from node.auth.tickets import AUDIENCE, LIFETIME_MS, MAX_TOKEN_CHARS, issue, read
 from protocol.seal import Keyring
 from tests.fakes.signing import derive_keys
@@ -51,7 +52,7 @@ def test_ticket_of_another_cluster_is_refused() -> None:
     ],
 )
 def test_token_that_is_no_ticket_is_refused_although_our_key_signed_it(claims: dict[str, object]) -> None:
-    assert read(OURS, jwt.encode(claims, OURS.signing[0], algorithm="HS256"), NOW) is None
+    assert read(OURS, jwt.encode(claims, as_jwk(OURS.signing[0])), NOW) is None
 
 
 def test_unsigned_ticket_is_refused() -> None:
