@@ -78,7 +78,8 @@ def test_host_that_cannot_write_keeps_its_onset_over_a_restart_of_the_leader(
     sick, other = (node for node in light.nodes if node is not leader)
     with short_files(sick):
         fill_up_with_stacks(sick, "full")
-        before = eventually(lambda: onsets(other) == onsets(leader) and onsets(leader), "its onset is noted")
+        # Until the leader has recorded an onset, each node answers with a time of its own.
+        before = eventually(lambda: (seen := onsets(leader)) == onsets(other) and seen, "its onset is noted")
         assert [row["kind"] for row in problems(other)] == ["host-fault", "no-spare-voter"]
         light.kill(leader)
         light.start(leader, wait=False)
