@@ -334,12 +334,27 @@ def _signal_holder(control: Path, signum: signal.Signals) -> None:
             os.kill(pid, signum)
 
 
+async def _let_replacement_finish(process: trio.Process) -> None:
+    """Give a starting server STOP_TIMEOUT to detach when its start is cancelled, and kill it only then.
+
+    It may have stopped its predecessor already. Without it, no names would resolve until the daemon runs again.
+    """
+    await trio.sleep(STOP_TIMEOUT)
+    process.kill()
+
+
 async def _start_server(options: ServerOptions) -> ControlClient:
     command = list(options.command())
     give_up_at = trio.current_time() + LOCK_HELD_TIMEOUT
     with trio.move_on_after(START_TIMEOUT):
         while True:
-            process = await trio.run_process(command, env=options.environment(), check=False, capture_stderr=True)
+            process = await trio.run_process(
+                command,
+                env=options.environment(),
+                check=False,
+                capture_stderr=True,
+                deliver_cancel=_let_replacement_finish if options.replaces else None,
+            )
             is_taken = process.returncode == EX_RUNNING
             if is_taken:
                 # The previous server is still stopping, or another process was faster.

@@ -180,6 +180,24 @@ async def test_no_query_is_lost_while_a_server_is_replaced(options: ServerOption
                 await trio.sleep(0.01)
 
 
+async def test_daemon_that_stops_during_a_replacement_leaves_a_server(options: ServerOptions) -> None:
+    async with running(options) as client:
+        old = (await client.status()).pid
+        await client.publish(zone_of(3, "10.42.0.1"))
+        async with trio.open_nursery() as daemon:
+            daemon.start_soon(ensure_server, replace(options, release="1.1"))
+            while options.control.exists() and is_alive(old):
+                await trio.sleep(0.001)
+            daemon.cancel_scope.cancel()
+    async with await ControlClient.connect(options.control) as successor:
+        status = await successor.status()
+    try:
+        assert status.version == "1.1"
+        assert addresses_in(await exchange(options, ask("web"))) == ["10.42.0.1"]
+    finally:
+        await end(status.pid)
+
+
 async def test_replaced_server_still_relays_the_answer_that_it_waits_for(options: ServerOptions) -> None:
     async def ask_outside() -> None:
         assert read(await exchange(options, ask("example.org"))).header.rcode == NXDOMAIN
