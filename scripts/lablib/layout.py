@@ -16,6 +16,8 @@ SWITCH = "switch"
 SWITCH_ADDRESS = "10.99.0.1"
 SWITCH_MAC = "02:63:6f:72:01:00"
 """Fixed, since a bridge otherwise takes that of a port, and hosts' ARP entries go stale when that port is removed."""
+VM_MAC = "02:63:6f:72:02:00"
+"""The hardware address of the lab's virtual machine."""
 PREFIX_LENGTH = 24
 MACHINE_ADDRESS = "10.99.0.254"
 """This machine's own address in a lab that it is connected to."""

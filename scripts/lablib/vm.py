@@ -27,7 +27,6 @@ PROGRAMS: Mapping[str, str] = {
     "ssh": "openssh-client",
 }
 _UEFI = Path("/usr/share/ovmf/OVMF.fd")
-_MAC = "02:63:6f:72:01:00"
 _FIRST_IN_LINE = 'echo -10 >/proc/self/autogroup; exec nice -n -10 "$0" "$@"'
 """Gives QEMU its one core.  Where the kernel groups processes by session, `nice` counts only within the session."""
 _ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
@@ -66,7 +65,7 @@ class Vm:
         qemu += ["-nodefaults", "-display", "none", "-vga", "std", "-serial", f"file:{self._log('console')}"]
         qemu += ["-qmp", f"unix:{self.folder}/qmp,server,nowait", "-device", "virtio-rng-pci"]
         qemu += ["-drive", f"file={own},if=virtio,cache=unsafe", "-drive", f"file={seed},if=virtio,format=raw"]
-        qemu += ["-nic", f"tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci,mac={_MAC}"]
+        qemu += ["-nic", f"tap,ifname=tap0,script=no,downscript=no,model=virtio-net-pci,mac={names.VM_MAC}"]
         switch.detach([*qemu, *(["-bios", str(_UEFI)] if uefi else [])], self._log("qemu"), env=_ENV)
 
     def run(self, line: str, *, check: bool = True, timeout: float = 300, input: bytes = b"") -> str:

@@ -38,6 +38,11 @@ def test_addresses_bridges_and_cards_differ_between_all_hosts() -> None:
         assert len({of(host) for host in hosts}) == layout.MAX_HOSTS
 
 
+def test_switch_virtual_machine_and_hosts_have_different_hardware_addresses() -> None:
+    addresses = [layout.SWITCH_MAC, layout.VM_MAC, *map(layout.mac, layout.host_names(layout.MAX_HOSTS))]
+    assert len(set(addresses)) == len(addresses)
+
+
 def test_first_host_has_the_address_that_the_documents_name() -> None:
     assert layout.address("h1") == "10.99.0.11"
 
