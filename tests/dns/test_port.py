@@ -17,7 +17,7 @@ from dns.responder import Responder
 from dns.upstream import Upstreams
 from dns.zone import Zone, ZoneChange, diff_zones, make_zone
 from tests.dns.questions import make_shop
-from tests.fakes.steps import LONGEST, TRIES, StepClock, processor_time
+from tests.fakes.steps import StepClock, processor_time
 
 pytestmark = pytest.mark.tier(2)
 
@@ -203,15 +203,12 @@ async def test_no_step_is_long_while_a_large_zone_comes_and_replaces_another(tmp
         for serial in (1, 2)
     ]
     steps = StepClock()
-    for path in (tmp_path / str(number) for number in range(TRIES)):
-        async with control_port(path) as (_, responder), await ControlClient.connect(path) as client:
-            trio.lowlevel.add_instrument(steps)
-            with processor_time(), steps.measuring("publishing") as took:
-                for zone in zones:
-                    await client.publish(zone)
-            trio.lowlevel.remove_instrument(steps)
-            assert len(responder.zone.names) == 40_000
-        if took() <= LONGEST:
-            break
+    async with control_port(tmp_path / "s") as (_, responder), await ControlClient.connect(tmp_path / "s") as client:
+        trio.lowlevel.add_instrument(steps)
+        with processor_time(), steps.measuring("publishing"):
+            for zone in zones:
+                await client.publish(zone)
+        trio.lowlevel.remove_instrument(steps)
+        assert len(responder.zone.names) == 40_000
     # Some milliseconds; in one piece it took a second.
     steps.check()

@@ -53,8 +53,7 @@ def test_machine_joins_with_its_user_data_and_goes_with_its_host(tmp_path: Path)
         subprocess.run(["cloud-init", "schema", "--config-file", path], check=True)
         config = yaml.safe_load(path.read_text())
         (file,), (command,) = config["write_files"], config["runcmd"]
-        # The script retries a failed join for many minutes; the time-out ends it while its output can still be shown.
-        host.run(f'printf %s "$TEXT" >{file["path"]} && timeout 300 {" ".join(command)}', env={"TEXT": file["content"]})
+        host.run(f'printf %s "$TEXT" >{file["path"]} && timeout 60 {" ".join(command)}', env={"TEXT": file["content"]})
         assert (row()["type"], "a&b" in json.dumps(row()["labels"])) == ("host", True)
         cluster.node("h1", "host", "rm", "web", "--force", "--yes")
         assert ask("states") == "terminated"
