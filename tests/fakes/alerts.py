@@ -4,6 +4,7 @@ import base64
 import email
 import email.policy
 import json
+import socket
 import socketserver
 import ssl
 import threading
@@ -114,6 +115,12 @@ class _Smtp(socketserver.BaseRequestHandler):
     def _say(self, text: str) -> None:
         self.request.sendall(f"{text}\r\n".encode())
 
+    def _hang_up(self) -> None:
+        """End the conversation, as Postfix does on HTTP.  Closing with unread input would reset the connection."""
+        self._say("221 this is not HTTP")
+        self.request.shutdown(socket.SHUT_WR)
+        self.lines.read()
+
     def _secure(self) -> None:
         assert self.server.tls is not None
         self.lines.close()
@@ -124,6 +131,8 @@ class _Smtp(socketserver.BaseRequestHandler):
         match words[0].upper():
             case b"EHLO":
                 self._say(f"250-here\r\n250 {'STARTTLS' if self.server.tls and not self.is_secure else 'AUTH PLAIN'}")
+            case b"POST":
+                self._hang_up()
             case b"STARTTLS":
                 self._say("220 go on")
                 self._secure()
