@@ -1,5 +1,6 @@
 """The rules of dns.port, over its real socket and in this process."""
 
+import gc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -202,6 +203,7 @@ async def test_no_step_is_long_while_a_large_zone_comes_and_replaces_another(tmp
         make_zone(serial, {f"n{number}.{serial}": (f"10.42.{number % 256}.1",) for number in range(40_000)})
         for serial in (1, 2)
     ]
+    gc.collect()  # Otherwise the port's own collection frees the garbage of earlier tests inside a measured step.
     steps = StepClock()
     async with control_port(tmp_path / "s") as (_, responder), await ControlClient.connect(tmp_path / "s") as client:
         trio.lowlevel.add_instrument(steps)
