@@ -154,6 +154,14 @@ class Rig:
     async def all_who(self, more: str = "") -> set[str]:
         return {await self.who(more=more) for _ in range(6)}
 
+    async def wait_for_counts(self, *, requests: int = 0, errors: int = 0) -> None:
+        """Wait until the backends have counted at least these totals; HAProxy counts a request after its response."""
+        while True:
+            backends = (await self.haproxy.backends()).values()
+            if sum(each.requests for each in backends) >= requests and sum(each.errors for each in backends) >= errors:
+                return
+            await trio.sleep(0.05)
+
     async def secure(self, state: State, name: str, *protocols: str) -> trio.SSLStream[trio.SocketStream]:
         context = ssl.create_default_context(cadata="".join(row.cert for row in state.certificates.values()))
         context.set_alpn_protocols(protocols or ["http/1.1"])
@@ -351,6 +359,7 @@ async def test_targets_change_without_a_reload_and_a_leaving_one_ends_its_reques
             await trio.sleep(0.01)
         await rig.follow(state := changed(serving(state, 1, A, B, C), 101, desired="stopped"))
         assert await rig.all_who() == {B, C}
+        await rig.wait_for_counts(requests=6)
         status = await rig.haproxy.status()
         assert [(each.state, each.container_id, each.requests) for each in status.targets] == [
             ("draining", None, 0),
@@ -367,6 +376,7 @@ async def test_targets_change_without_a_reload_and_a_leaving_one_ends_its_reques
         await until(is_deleted)
         assert (await rig.worker(), rig.checks) == (worker, 0)
         assert await rig.who(f"/sick/{B}") == "500" or await rig.who(f"/sick/{B}") == "500"
+        await rig.wait_for_counts(errors=1)
         assert (await rig.haproxy.status()).errors == 1
 
 
@@ -440,6 +450,7 @@ async def test_post_is_forwarded_and_counted_once_at_any_connection_limit(progra
         argv = ["curl", "-s", "--noproxy", "*", "--interface", C, "-d", "", f"http://127.0.0.1:{rig.ports[80]}"]
         head = (await trio.run_process(argv, capture_stdout=True)).stdout.decode().splitlines()
         assert [each for each in head if "forwarded-for" in each] == [f"x-forwarded-for: {C}"]
+        await rig.wait_for_counts(requests=1)
         assert (await rig.haproxy.status()).requests == 1
 
 
@@ -592,6 +603,7 @@ async def test_backends_count_the_errors_of_targets_and_of_the_balancer_itself()
         await rig.start(balancing(state, *(rig.rule(number, hostname=f"{number}.test") for number in (1, 2, 3))))
         assert await rig.who("/", "1.test") == A
         assert [await rig.who(f"/sick/{A}", f"{number}.test") for number in (1, 2, 3)] == ["500", "503", "503"]
+        await rig.wait_for_counts(requests=4, errors=3)
         counts = {each.service_id: (each.requests, each.errors) for each in (await rig.haproxy.backends()).values()}
         assert counts == {1: (2, 1), 2: (1, 1), 3: (1, 1)}
 
@@ -600,4 +612,5 @@ async def test_backends_count_the_errors_of_targets_and_of_the_balancer_itself()
 
         await rig.nursery.start(partial(trio.serve_tcp, hang_up, rig.target_port, host="127.0.0.9"))
         assert await rig.who("/", "2.test") == "502"
+        await rig.wait_for_counts(errors=4)
         assert [each.errors for each in (await rig.haproxy.backends()).values() if each.service_id == 2] == [2]
