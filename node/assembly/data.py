@@ -38,5 +38,7 @@ class DataParts:
         outside = (adapters.now_ms, adapters.rng, adapters.offload, host.orchestrator.ask)
         self.backups = StateBackups(base.identity, consensus, link, *outside, folders)
         """Makes backups of the cluster state."""
-        self.restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload, base.gossip.join)
+        self.restored = RestoredHosts(
+            me, consensus, adapters.engine, link, adapters.offload, base.gossip.join, link.unknown_to
+        )
         """After a restore of the state, tells hosts the leader's address and lists their unknown containers."""

@@ -139,6 +139,8 @@ def _effects(
         why = "does not answer" if outcomes[host_id] == "silent" else "trusts another CA"
         data = f"; services wait for its data: {found}" if found else ""
         fate = "rejoins, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
+        if host.node in kept and outcomes[host_id] == "silent":
+            fate = "does not answer, and is awaited: start it after the restore, and one such host at a time"
         lines.append(f"{host.name} at {host.address} {fate}.")
     had, has = (sum(row.secret is not None for row in secret_rows(each)) for each in (state, restored.state))
     if backup.header.missing:

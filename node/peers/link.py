@@ -386,6 +386,10 @@ class Link:
             with trio.CancelScope(shield=True):
                 await channel.close()
 
+    def unknown_to(self) -> list[NodeId]:
+        """Return the nodes that refuse this node's connections because it is not a host in their state."""
+        return [node for node, why in self.refusals.items() if why == REFUSAL.decode()]
+
     def _take_reply(self, peer: _Peer, frame: Frame) -> None:
         if frame.kind != Kind.FAILED or frame.number != 0:
             self.refused_by.discard(peer.node)  # It had not heard of us yet, and has now.

@@ -11,6 +11,7 @@ import pytest
 from scripts.lightlib.cluster import LightCluster, LightNode, Ran, eventually, run_node
 from tests.light.conftest import says
 from tests.light.test_registries import LAUNCH, PASSWORD, log_in
+from tests.tiers import variants
 
 PASSPHRASE = "correct horse battery staple"
 
@@ -35,8 +36,8 @@ def try_restore(new: LightNode, file: Path, *words: str, passphrase: str = PASSP
     return ran
 
 
-def restore(light: LightCluster, new: LightNode, file: Path, key: Path) -> None:
-    light.launch(new, ["backup", "restore", str(file), "--key-file", str(key), "--yes", *new.flags()])
+def restore(light: LightCluster, new: LightNode, file: Path, key: Path, *words: str) -> None:
+    light.launch(new, ["backup", "restore", str(file), "--key-file", str(key), "--yes", *words, *new.flags()])
     light.wait_active(new)
 
 
@@ -125,6 +126,51 @@ def test_hosts_that_live_are_taken_back_and_nothing_is_touched_before_resume(
     assert running(new)["kept"] == before
     assert "stop: the cluster does not know it" in third.log()
     assert "remove: the cluster does not know it" not in third.log()
+    eventually(lambda: {each["status"] for each in new.cluster()["members"] if each["hostId"]} == {"alive"}, "gossip")
+
+
+@pytest.mark.parametrize("has_moved", variants([False], [True]))
+def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
+    light: LightCluster, tmp_path: Path, has_moved: bool
+) -> None:
+    old = light.make(3)
+    (key, recipient), file = make_key(tmp_path), tmp_path / "a.backup"
+    do(old[0], "backup", "create", str(file), "--recipient", recipient)
+    for node in old:
+        light.kill(node)
+    new, keep = light.host(), ("--keep", "h1", "--keep", "h2")
+    shown = run_node("backup", "restore", str(file), "--key-file", str(key), "--dry-run", *keep, *new.flags()).out
+    assert f"h1 at {old[0].address} does not answer, and is awaited" in shown
+    restore(light, new, file, key, *keep)
+    resume = ("backup", "resume", "--yes", "--socket", str(new.run / "api.sock"))
+    says(run_node(*resume), 1, "not back: h1, h2", "--without")
+
+    def start(node: LightNode, peer: LightNode) -> None:
+        address = ("--advertise", node.address, "--peer", f"{peer.address}:{peer.peer_port}")
+        light.launch(node, ["start", *node.place_flags(), *address])
+
+    # Both come back while the restored host cannot call them, so they elect a leader of their own.
+    light.kill(new)
+    for number, node in enumerate(old[:2] if has_moved else ()):
+        node.address = f"{light.network}.{100 + number}"
+    start(old[0], old[1])
+    start(old[1], old[0])
+    light.leader(among=old[:2])
+    light.start(new)
+    if not has_moved:
+        eventually(lambda: "THE OLD CLUSTER" in run_node("problems", *resume[3:]).out, "the refusal is reported")
+    says(run_node(*resume), 1, "not back: h1, h2")
+    says(run_node(*resume, "--without", "h1"), 1, "not back: h2")
+    assert new.ask("POST", "/v1/clusters/cluster?action=resume").status == 409
+    assert new.cluster()["paused"]
+
+    for node in old[:2]:
+        light.kill(node)
+    start(old[0], new)
+    eventually(lambda: (old[0].cluster() or {}).get("paused"), "h1 follows the restored cluster")
+    eventually(lambda: run_node(*resume, "--without", "h2").code == 0, "the operator says that h2 is off")
+    start(old[1], new)
+    eventually(lambda: new.cluster()["alarms"] == [], "h2 follows too")
     eventually(lambda: {each["status"] for each in new.cluster()["members"] if each["hostId"]} == {"alive"}, "gossip")
 
 

@@ -7,13 +7,14 @@ container until the action `resume`.
 
 from typing import Any
 
+from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.calls.times import format_time
-from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.capabilities.state_backups.file import BackupError, read_recipient
 from node.capabilities.state_backups.plan import FORMATS, RECIPIENT, file_name
-from node.commands import ResumeCluster
+from node.commands import AnyCommand, ResumeCluster
 from node.config import is_loopback
 from node.http.server.errors import ApiError
 from node.http.server.messages import Response
@@ -73,19 +74,26 @@ async def _download(call: Call, row: Cluster, data: Input) -> Response:
 
 async def _preview(call: Call, row: Cluster, data: Input) -> Any:
     """Return what resuming a restored cluster would do."""
-    return await call.node.restored.effects_of_resuming()
+    return await call.node.restored.plan_resume()
+
+
+def _resume(call: Call, row: Cluster, data: Input) -> Deferred:
+    """Resume a restored cluster, unless a kept host is neither back nor declared to be off."""
+
+    async def command(access: Access) -> AnyCommand:
+        plan = await call.node.restored.plan_resume()
+        if awaited := [name for name in plan.awaited if name not in (data.get("without") or ())]:
+            why = f"these hosts are not back, and may still run the old cluster: {', '.join(awaited)}"
+            raise ApiError("Conflict", f"{why}; name them in `without` if they are off", field="without")
+        return ResumeCluster()
+
+    return command
 
 
 BACKUP_ACTIONS = (
     Action("backup", _ACTIVE, input="stateBackupInput", answer=_download),
     Action("planresume", _ACTIVE, output="resumePlan", answer=_preview, when=lambda call, row: row.is_paused),
-    Action(
-        "resume",
-        _ACTIVE,
-        output="cluster",
-        command=lambda call, row, data: ResumeCluster(),
-        when=lambda call, row: row.is_paused,
-    ),
+    Action("resume", _ACTIVE, "resumeInput", "cluster", command=_resume, when=lambda call, row: row.is_paused),
 )
 """The `cluster` actions for backups.
 
@@ -132,11 +140,27 @@ STATE_BACKUPS = (
         acl={"admin": "", "project": ""},
     ),
     Definition(
+        id="resumeInput",
+        plural="resumeInputs",
+        fields={
+            "without": define(
+                "array[string]",
+                CREATE | NULLABLE,
+                description="the names of awaited hosts that are known to be off; all others must be back",
+            )
+        },
+        acl={"admin": "c"},
+        keeps_admin_rights=True,
+    ),
+    Definition(
         id="resumePlan",
         plural="resumePlans",
-        fields={"effects": define("array[string]", description="what `resume` will do, a sentence each")},
+        fields={
+            "awaitedHosts": define("array[string]", description="the names of the kept hosts that are not back"),
+            "effects": define("array[string]", description="what `resume` will do, a sentence each"),
+        },
         acl={"admin": ""},
-        values=lambda call, row: {"effects": list(row)},
+        values=lambda call, row: {"awaitedHosts": row.awaited, "effects": row.effects},
         keeps_admin_rights=True,
         is_ephemeral=True,
     ),

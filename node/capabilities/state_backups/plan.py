@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 import msgspec
@@ -31,7 +31,7 @@ TURN_MS = 120_000
 OVERDUE_MS = 1_800_000
 """How long after its due time a missing backup is reported as a problem."""
 MAX_NAMED = 50
-"""Most container names in one line of `describe_resuming`."""
+"""Most names of containers or hosts in one message."""
 
 
 class StateSchedule(msgspec.Struct, frozen=True):
@@ -116,6 +116,31 @@ def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
     if now - last.at > schedule.every_ms + OVERDUE_MS:
         return "the backup of the state is overdue", "see `node backup ls`, and make one with `node backup create`"
     return None
+
+
+def awaited_hosts(state: State, back: Collection[int]) -> list[str]:
+    """Return the names of the hosts that a restore has kept, but whose ids are not in `back`.
+
+    Such hosts may still form the old cluster, so resuming without them could run each service twice.
+    """
+    hosts = (host for host in state.hosts.values() if host.removed is None and not host.is_placeholder)
+    return sorted(host.name for host in hosts if host.id not in back)
+
+
+def old_cluster_alarms(state: State, me: NodeId, unknown_to: Collection[NodeId]) -> tuple[str, ...]:
+    """Return an alarm if `me` has restored the cluster, and hosts in `unknown_to` refuse it as an unknown node.
+
+    Every follower of the restored cluster knows its founder, and a host without a leader accepts unknown nodes. So a
+    host that refuses the founder has a leader in another Raft group.
+    """
+    cluster = state.cluster
+    if cluster.restore is None or cluster.recovery is None or cluster.recovery.founder != me:
+        return ()
+    names = sorted(host.name for host in state.hosts.values() if host.removed is None and host.node in unknown_to)
+    if not names:
+        return ()
+    what = f"THE OLD CLUSTER HAS ELECTED A LEADER, and refused the restored one on {abbreviate(names, MAX_NAMED)}"
+    return (f"{what}: stop the daemons of its hosts, and start each one only after the previous one has rejoined",)
 
 
 def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> list[str]:

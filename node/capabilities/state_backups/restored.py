@@ -5,7 +5,7 @@ candidate. It could then not respond, and would never get the log with the new k
 address directly, which is called an introduction.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Annotated, NamedTuple
@@ -13,7 +13,7 @@ from typing import Annotated, NamedTuple
 import msgspec
 import trio
 
-from node.capabilities.state_backups.plan import describe_resuming
+from node.capabilities.state_backups.plan import awaited_hosts, describe_resuming, old_cluster_alarms
 from node.model import Host, host_of_node
 from node.parts import Part
 from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, Senders, json_codec
@@ -38,6 +38,15 @@ class PeerAddress(NamedTuple):
     port: Annotated[int, msgspec.Meta(gt=0, lt=65536)]
 
 
+class ResumePlan(NamedTuple):
+    """A preview of resuming a restored cluster."""
+
+    effects: list[str]
+    """What will happen to containers, a sentence each."""
+    awaited: list[str]
+    """The names of the kept hosts that do not follow the restored cluster."""
+
+
 INTRODUCE = Rpc(
     Kind.INTRODUCE, json_codec(PeerAddress), EMPTY, timeout=REPLY_TIMEOUT, senders=Senders.CERTIFICATE_HOLDERS
 )
@@ -58,6 +67,8 @@ class RestoredHosts:
     link: PeerClient
     offload: Offload
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
+    unknown_to: Callable[[], Collection[NodeId]] = tuple
+    """Returns the nodes that refuse this node's connections because they do not know it."""
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
     """The addresses of the nodes that most recently introduced themselves."""
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -69,7 +80,12 @@ class RestoredHosts:
             lambda *_: self._list_unknown()
         )
         return Part(
-            "restored hosts", self.run, wakes_on=("cluster", "hosts", "group"), wake=self.wakeup.set, handlers=handlers
+            "restored hosts",
+            self.run,
+            wakes_on=("cluster", "hosts", "group"),
+            wake=self.wakeup.set,
+            handlers=handlers,
+            alarms=self._alarms,
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -83,6 +99,9 @@ class RestoredHosts:
             if hosts and (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)):
                 await INTRODUCE.gather(self.link, hosts, PeerAddress(own.address, own.peer_port))
             await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, min_interval=CALL_EVERY)
+
+    def _alarms(self) -> tuple[str, ...]:
+        return old_cluster_alarms(self.replica.state, self.me, self.unknown_to())
 
     def _missing_from_gossip(self) -> list[Host]:
         """Return the hosts that gossip does not hear: all for the leader, and the voters for one that may campaign."""
@@ -106,7 +125,7 @@ class RestoredHosts:
             self.introduced = dict([*others, (caller.node, where)][-MAX_INTRODUCED:])
             self.join_gossip([where])  # All hosts that this one knows may be gone.
 
-    async def effects_of_resuming(self) -> list[str]:
+    async def plan_resume(self) -> ResumePlan:
         """Ask all hosts what they run, and describe which containers resuming the cluster will stop, start or move.
 
         A restored cluster is paused, and touches no container until an operator resumes it.
@@ -115,7 +134,7 @@ class RestoredHosts:
         hosts = [host for host in state.hosts.values() if host.removed is None]
         unknown = await UNKNOWN_CONTAINERS.gather(self.link, hosts, None)
         effects: list[str] = await self.offload(describe_resuming, state, unknown)
-        return effects
+        return ResumePlan(effects, awaited_hosts(state, unknown))
 
     async def _list_unknown(self) -> list[str]:
         have = await self.engine.list_containers()

@@ -235,21 +235,35 @@ def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdi
     restore_here(session, lambda: _open(file, key_file, from_stdin=from_stdin), flags)
 
 
-@command.command("resume", examples=("node backup resume --dry-run", "node backup resume"))
+@command.command(
+    "resume", examples=("node backup resume --dry-run", "node backup resume", "node backup resume --without h3")
+)
+@click.option("--without", multiple=True, metavar="HOST", help="Do not wait for this host, which you know to be off.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal.")
 @output_options()
 @connection_options()
 @pass_session
-def resume(session: ApiSession, dry_run: bool, yes: bool) -> None:
-    """End the pause after a restore: hosts make their containers match the restored state."""
+def resume(session: ApiSession, without: tuple[str, ...], dry_run: bool, yes: bool) -> None:
+    """End the pause after a restore: hosts make their containers match the restored state.
+
+    All hosts that the restore has kept must be back, since they could otherwise run the old cluster beside this one.
+    """
     if not _cluster(session)["paused"]:
         session.printer.one({"effects": [], "paused": False}, "the cluster is not paused")
         return
-    effects = session.client.post(f"{CLUSTER}?action=planresume")["effects"]
+    plan = session.client.post(f"{CLUSTER}?action=planresume")
+    effects, awaited = plan["effects"], [name for name in plan.get("awaitedHosts", ()) if name not in without]
     text = "\n".join(map(clean, effects)) or "All hosts run what the backup has."
     if not dry_run:
         session.note(text)
+        if awaited:
+            raise CliError(
+                f"the cluster stays paused, as these hosts are not back: {clean(', '.join(awaited))}",
+                "if they run without it, they may form the old cluster, and both would run the same services",
+                "start them one at a time, with `node start --detach --peer ADDRESS` and this host's address;"
+                " or name those that are off with --without",
+            )
         session.confirm("Resume the cluster?", yes=yes)
-        session.client.post(f"{CLUSTER}?action=resume")
+        session.client.post(f"{CLUSTER}?action=resume", {"without": list(without)})
     session.printer.one({"effects": effects, "paused": dry_run}, text if dry_run else "the cluster is resumed")

@@ -19,7 +19,7 @@ DIFFERENCES = (
         "Corral's own: codes of an authenticator app",
     ),
     ("type loginApproval", "Corral's own: `node login` through the browser"),
-    ("type (resumePlan|stateBackup|stateBackupInput)", "Corral's own: backups of the state"),
+    ("type (resumeInput|resumePlan|stateBackup|stateBackupInput)", "Corral's own: backups of the state"),
     ("type oidcconfig|projectMember field externalIdType.options", "Corral's own: logins through OpenID Connect"),
     (r"\w*(github|ldap)config actions extra disable", "turns the provider off, and leaves access control on"),
     (r"\w*(github|ldap)config (resourceMethods|field name\.).*", "settings are sent whole, with POST"),

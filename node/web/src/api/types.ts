@@ -2027,7 +2027,12 @@ export interface RestoreReleaseInput extends Resource {
   readonly number: number | null;
 }
 
+export interface ResumeInput extends Resource {
+  readonly without: readonly string[] | null;
+}
+
 export interface ResumePlan extends Resource {
+  readonly awaitedHosts: readonly string[];
   readonly effects: readonly string[];
 }
 
