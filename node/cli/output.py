@@ -159,7 +159,11 @@ def _shorten(columns: Sequence[Column], table: list[list[str]], width: int) -> N
 
 
 def wrap_message(text: str, width: int) -> list[str]:
-    """Word-wrap a message. Commands in backticks are never broken, so that they can be copied."""
+    """Word-wrap a message, keeping its line breaks. Commands in backticks stay whole, so that they can be copied."""
+    return [part for line in text.splitlines() for part in _wrap_line(line, width) or [""]]
+
+
+def _wrap_line(text: str, width: int) -> list[str]:
     glued = re.sub(r"`[^`]*`", lambda match: match[0].replace(" ", _GLUE), text)
     indent = " " * (len(text) - len(text.lstrip()) + 2)
     lines = textwrap.wrap(glued, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)

@@ -58,6 +58,11 @@ def test_message_ends_its_lines_between_words_but_keeps_commands_whole() -> None
     assert lines == ["  try: stop the service with", "    `node service stop web/nginx` first"]
 
 
+def test_message_keeps_its_line_breaks() -> None:
+    lines = wrap_message("newer writes are lost\n\nThen h1 is removed from the cluster", 24)
+    assert lines == ["newer writes are lost", "", "Then h1 is removed from", "  the cluster"]
+
+
 def test_table_colours_states_only_and_keeps_its_columns() -> None:
     text = render_table(COLUMNS, [{"id": "error", "state": "error"}], colour=True)
     assert text.splitlines()[1] == "error  \x1b[31merror\x1b[0m"
