@@ -6,6 +6,7 @@ from typing import Any, TextIO
 
 import click
 
+from node.cli.client import ApiFailure
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliGroup
@@ -91,6 +92,8 @@ def set_(
     try:
         made = session.client.post(session.path("repository"), body, timeout=TIMEOUT)
     except CliError as error:
+        if password_file is None and isinstance(error, ApiFailure) and error.status < 500:
+            session.note("The cluster has not stored that password. Do not replace one that you saved earlier.")
         if "wrong password" in f"{error} {error.why}":
             error.try_ = "there is a repository already: give its password with --password-file"
         elif "the sftp session" in f"{error} {error.why}":

@@ -146,6 +146,14 @@ def test_service_with_anonymous_data_is_replaced_only_if_that_is_given_up(db: Ty
     assert db("service", "replace", "shop/db", "shop/db2", "--abandon-data", "--no-wait").code == 0
 
 
+def test_refused_repository_says_that_its_generated_password_is_not_stored(db: Typed, served: Served) -> None:
+    give_key(served.replica)
+    refused = db("volume", "repository", "set", "no location")
+    assert refused.code == 1
+    assert "has not stored that password" in refused.err.partition("The password is")[2]
+    assert "has not stored" not in db("volume", "repository", "set", "/backups").err
+
+
 def test_move_waits_for_a_backup_of_its_volumes(db: Typed, served: Served) -> None:
     give_key(served.replica)
     assert db("volume", "repository", "set", "/backups", "--yes").code == 0
