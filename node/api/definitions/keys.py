@@ -212,9 +212,9 @@ def _join_instructions(call: Call, token: ParsedToken, uses: int | None) -> Valu
 
     Most clouds show user data to the machine's containers, so only a token whose `uses` end with that join has any.
     """
-    text, url = render_token(token), url_for_hosts(call)
-    command = render_join_command(url, text, *digests())
-    user_data = render_user_data(url, text, digests(), call.state.cluster.ca) if uses == 1 else None
+    text, url, ca = render_token(token), url_for_hosts(call), call.state.cluster.ca
+    command = render_join_command(url, text, digests(), ca)
+    user_data = render_user_data(url, text, digests(), ca) if uses == 1 else None
     return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}", "userData": user_data}
 
 

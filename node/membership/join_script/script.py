@@ -3,12 +3,14 @@
 The script is POSIX sh, needs a valid join token, and changes nothing before it knows that the host can join.  It never
 passes the token as an argument, which would show in the process list.  The command contains the script's digest, and
 the script the package's, so plain HTTP is enough.  The digest of the dependencies differs between nodes, so the command
-passes it as an argument.  See docs/reference/api.md, "Adding hosts with a script".
+passes it as an argument.  Over HTTPS, curl sends the token only to a server that the system's trust store or the
+cluster's CA vouches for; the command carries that CA.  See docs/reference/api.md, "Adding hosts with a script".
 """
 
 import hashlib
 import re
 import shlex
+import ssl
 
 from node.config import VERSION
 from node.installation import wheels
@@ -32,16 +34,26 @@ def is_valid_join_token(state: State, text: str, now: int) -> bool:
     return why_token_refused(state, proof_of(token), now / 1000) is None
 
 
-def render_join_command(url: str, token: str, package: str, dependencies: str, *, shell: str = "sudo sh") -> str:
+def render_join_command(url: str, token: str, digests: tuple[str, str], ca: bytes, *, shell: str = "sudo sh") -> str:
     """Return the shell line that downloads the join script from the node at `url`, verifies it and runs it.
 
-    `package` and `dependencies` are the SHA-256 digests of Corral's wheel and of its dependency bundle.
+    `digests` has the SHA-256 of Corral's wheel and of its dependency bundle. `ca` is the DER certificate of the
+    cluster's CA, which verifies an HTTPS `url` if the new host's trust store does not.
     """
+    package, dependencies = digests
     digest = hashlib.sha256(render_pinned(token, package).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
-    fetch = f"s=$(curl -fsSL {shlex.quote(f'{url}/v1/scripts/{token}/{PINNED}')}) || exit"
+    trust, curl, arguments = "", "curl -fsSL", f"{shlex.quote(url)} {dependencies}"
+    if url.startswith("https:"):
+        # A proxy may show another certificate than the node, and `--cacert` can replace the system's trust store.  So a
+        # request without the token finds out which of the two applies.
+        pem = ssl.DER_cert_to_PEM_cert(ca).replace("\n", r"\n")
+        probe = f"curl -sm 20 -o /dev/null {shlex.quote(f'{url}/v1/join')}"
+        trust = f"ca='{pem}'; set --; {probe} || set -- --cacert /dev/stdin; "
+        curl, arguments = f'printf %b "$ca" | {curl} "$@"', f'{arguments} "$ca"'
+    fetch = f"s=$({curl} {shlex.quote(f'{url}/v1/scripts/{token}/{PINNED}')}) || exit"
     complaint = "corral: the script was altered, or is of another release: get a new line from that node"
     verify = f"""printf %s "$s" | sha256sum | grep -q {digest} || {{ echo '{complaint}' >&2; exit 1; }}"""
-    return f"""({fetch}; {verify}; printf %s "$s" | {shell} -s {shlex.quote(url)} {dependencies})"""
+    return f"""({trust}{fetch}; {verify}; printf %s "$s" | {shell} -s {arguments})"""
 
 
 def render_pinned(token: str, package: str) -> str:
@@ -64,7 +76,8 @@ def render_script(base: str, token: str, client: str, package: str, dependencies
 
 
 _SCRIPT = """#!/bin/sh
-# Makes this host a member of a Corral cluster.  Arguments, if any: the URL of a node, the digest of its dependencies.
+# Makes this host a member of a Corral cluster.  Arguments, if any: the URL of a node, the digest of its dependencies,
+# and for https the cluster's CA certificate in PEM, with escaped line breaks.
 # It installs the release that runs there, and runs `corral join --detach`, which leaves a service.
 set -eu
 
@@ -75,6 +88,7 @@ export DETECTED_CATTLE_AGENT_IP='@CLIENT@'
 [ $# = 0 ] || CATTLE_URL=$1/v1
 base=${CATTLE_URL%/v1}
 dependencies=${2:-@DEPENDENCIES@}
+ca=${3:-}
 
 fail() {
     printf 'corral: %s\\n' "$1" >&2
@@ -100,10 +114,19 @@ find_python() {
     return 1
 }
 
+choose_trust() {
+    # The cluster's CA is for curl alone, since pip must verify its index by the system's trust store.
+    cacert=
+    if [ -n "$ca" ] && ! curl -sm 20 -o /dev/null "$CATTLE_URL/join"; then
+        cacert=$work/ca.pem
+        printf %b "$ca" >"$cacert"
+    fi
+}
+
 fetch() {
     # The URL has the token in it: it is handed over where no list of processes shows it.
     printf 'url = "%s"\\n' "$CATTLE_URL/scripts/$CATTLE_REGISTRATION_SECRET_KEY/$1" |
-        curl -fsS -o "$work/$1" --retry 5 -K -
+        curl -fsS -o "$work/$1" --retry 5 ${cacert:+--cacert "$cacert"} -K -
 }
 
 has_digest() {
@@ -113,6 +136,7 @@ has_digest() {
 install_corral() (
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
+    choose_trust
     fetch @WHEEL@ || fail 'the node did not hand out its package' 'scripts/install: see docs/guides/install.md'
     has_digest @WHEEL@ @DIGEST@ ||
         fail 'the package was altered, or is of another release' 'get a new line from that node, and check the network'

@@ -5,7 +5,6 @@ should be for one use.
 """
 
 import shlex
-import ssl
 import textwrap
 from collections.abc import Mapping
 
@@ -33,9 +32,6 @@ prepare() {
     command -v docker >/dev/null || apt-get install -qy docker-cli
 }
 """
-_TRUST = """export CURL_CA_BUNDLE=/var/lib/corral-join.pem
-{{ cat /etc/ssl/certs/ca-certificates.crt; echo '{ca}'; }} >"$CURL_CA_BUNDLE"
-"""
 _JOIN = """for attempt in $(seq 40); do
     prepare && {line} && exit
     [ ! -e /var/lib/corral/identity ] || exit 1
@@ -60,7 +56,5 @@ def render_user_data(
     """
     variables = {"CATTLE_AGENT_IP": "auto", "CORRAL_HOST_NAME": name, "CATTLE_HOST_LABELS": labels_text(labels)}
     script = _START + "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items() if value)
-    if url.startswith("https:"):
-        script += _TRUST.format(ca=ssl.DER_cert_to_PEM_cert(ca))
-    script += _JOIN.format(line=render_join_command(url, token, *digests, shell="sh"))
+    script += _JOIN.format(line=render_join_command(url, token, digests, ca, shell="sh"))
     return _CONFIG + textwrap.indent(script, " " * 6)

@@ -48,9 +48,9 @@ def credentials_of(
     return TlsContexts(key_and_certificate=path, ca_pem=ca_pem(cluster))
 
 
-def show(shown: ActiveCertificate, folder: Path, *names: str) -> None:
+def show(shown: ActiveCertificate, folder: Path, *names: str, cluster: str = "c" * 32) -> None:
     """Use a certificate with these names for new connections."""
-    (ca, ca_key), key = authority("c" * 32), new_key()
+    (ca, ca_key), key = authority(cluster), new_key()
     node = NodeId("a" * 32)
     certificate = issue_api(new_csr(node, key), node_id=node, names=names, ca=ca, ca_key=ca_key, now=NOW)
     file = folder / "api.pem"
@@ -58,6 +58,14 @@ def show(shown: ActiveCertificate, folder: Path, *names: str) -> None:
     context = new_context()
     context.load_cert_chain(file)
     shown.show(context, certificate)
+
+
+def server_context(folder: Path, name: str = "127.0.0.1", *, cluster: str = "c" * 32) -> ssl.SSLContext:
+    """Return the TLS context of a server whose certificate for `name` is signed by the CA of `cluster`."""
+    shown = ActiveCertificate()
+    show(shown, folder, name, cluster=cluster)
+    assert shown.context is not None
+    return shown.context
 
 
 def client_hello() -> bytes:

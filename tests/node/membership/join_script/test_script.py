@@ -5,17 +5,18 @@ import logging
 import os
 import re
 import shutil
+import ssl
 import subprocess
 import sys
-import threading
 from collections.abc import Mapping
 from functools import partial
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
+import yaml
+from msgspec.structs import replace
 from trio.testing import MockClock, memory_stream_pair
 
 from node.commands import SetSetting
@@ -24,15 +25,20 @@ from node.http.server.messages import Request, Response
 from node.http.server.server import ConnectionPool
 from node.installation.wheels import DEPENDENCIES, NAME, make_wheel, package_digest
 from node.membership.join_script.script import PINNED, render_script
+from tests.fakes.file_server import FileServer, serve_files
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.test_conventions import FIREFOX, header
 from tests.node.http.server.test_server import SMALL, receive
+from tests.node.peers.certificates import ca_pem, server_context
 
 pytestmark = pytest.mark.tier(2)
 
 TOKEN = "corral1_1a5_" + "a" * 32
 PACKAGE = hashlib.sha256(b"a package\n").hexdigest()
+CLUSTER, PUBLIC, FOREIGN = "c" * 32, "d" * 32, "e" * 32
+"""Names of three CAs: the cluster's, one in the trust store of the new host, and one that nobody trusts."""
+CA = ssl.PEM_cert_to_DER_cert(ca_pem(CLUSTER))
 
 
 async def made_token(replica: FakeReplica, **more: Any) -> Any:
@@ -189,33 +195,35 @@ chmod +x "$CORRAL_PLACE/current/bin/corral\""""
 """Stands for the installer, which tests/node/installation runs."""
 
 
+async def prepare_token(server: FileServer) -> Any:
+    """Return a token of one node whose lines name `server`, and give `server` the answers of another node."""
+    state = FakeReplica().state
+    replica = FakeReplica(replace(state, cluster=replace(state.cluster, ca=CA)))
+    replica.apply(SetSetting(name="api.host", value=server.url))
+    made = await made_token(replica, usesLeft=1)
+    for name in (PINNED, NAME, DEPENDENCIES):
+        server.files[name] = (await fetch(replica, f"{made['token']}/{name}", host="h2:9090")).body
+    return made
+
+
+async def run_line(
+    tmp_path: Path, line: str, more: Mapping[str, str], **variables: str
+) -> "subprocess.CompletedProcess[str]":
+    """Run `line` with the real curl on a host without Corral; `more` has further programs of that host."""
+    stubs = {**ROOT, **DOCKER, "python3": PYTHON, "sudo": 'exec "$@"', **more}
+    stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("mkdir", "chmod", "mktemp", "rm", "seq")}
+    stubs["curl"] = f'echo "curl: $*" >&2; exec {shutil.which("curl")} "$@"'
+    variables |= {"CORRAL_PLACE": str(tmp_path / "corral"), "TMPDIR": str(tmp_path)}
+    return await trio.to_thread.run_sync(partial(run_script, tmp_path, stubs, line, **variables))
+
+
 async def paste(tmp_path: Path, altered: str | None, **more: str) -> "subprocess.CompletedProcess[str]":
     """Run the line of one node against a server with the answers of another, of which one is altered."""
-    answers: dict[str, bytes] = {}
-
-    class Tamperer(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(answers[self.path.rpartition("/")[2]])
-
-    with HTTPServer(("127.0.0.1", 0), Tamperer) as server:
-        replica = FakeReplica()
-        replica.apply(SetSetting(name="api.host", value=f"http://127.0.0.1:{server.server_port}"))
-        made = await made_token(replica)
-        for name in (PINNED, NAME, DEPENDENCIES):
-            answers[name] = (await fetch(replica, f"{made['token']}/{name}", host="h2:9090")).body
+    with serve_files() as server:
+        made = await prepare_token(server)
         if altered is not None:
-            answers[altered] = b"echo intruder\n" + answers[altered]
-        stubs = {**ROOT, **DOCKER, "python3": PYTHON, "sudo": 'exec "$@"', **more}
-        stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("mkdir", "chmod", "mktemp", "rm")}
-        stubs["curl"] = f'echo "curl: $*" >&2; exec {shutil.which("curl")} "$@"'
-        where = {"CORRAL_PLACE": str(tmp_path / "corral"), "TMPDIR": str(tmp_path)}
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        try:
-            return await trio.to_thread.run_sync(partial(run_script, tmp_path, stubs, made["command"], **where))
-        finally:
-            server.shutdown()
+            server.files[altered] = b"echo intruder\n" + server.files[altered]
+        return await run_line(tmp_path, made["command"], more)
 
 
 @pytest.mark.parametrize("there", [{}, {"node": "echo v18.2.0"}, {"corral": "echo Corral 0.3.0"}])
@@ -241,6 +249,49 @@ async def test_pasted_line_does_without_dependencies_that_it_does_not_name(tmp_p
     done = await paste(tmp_path, DEPENDENCIES)
     assert (done.returncode, "pip asks its index" in done.stderr) == (0, True)
     assert re.findall("installs: (.*)", done.stdout) == [NAME]
+
+
+def trust_store(folder: Path) -> dict[str, str]:
+    """Return the variable that makes PUBLIC the CA in curl's default trust store."""
+    (folder / "public.pem").write_text(ca_pem(PUBLIC))
+    return {"CURL_CA_BUNDLE": str(folder / "public.pem")}
+
+
+@pytest.mark.parametrize("issuer", [CLUSTER, PUBLIC], ids=["cluster", "public"])
+@pytest.mark.parametrize("field", ["command", "userData"])
+async def test_line_installs_and_joins_over_https(tmp_path: Path, field: str, issuer: str) -> None:
+    with serve_files(server_context(tmp_path, cluster=issuer)) as server:
+        line = (await prepare_token(server))[field]
+        if field == "userData":
+            line = yaml.safe_load(line)["write_files"][0]["content"]
+        more = {"nft": "", "python3": f'echo "pip trusts: $CURL_CA_BUNDLE"\n{PYTHON}'}
+        done = await run_line(tmp_path, line, more, **trust_store(tmp_path))
+    assert done.returncode == 0, done.stderr
+    assert f"installs: {NAME}\ninstalls: {DEPENDENCIES}\n" in done.stdout
+    assert f"joins: join {server.url} --detach" in done.stdout
+    assert set(re.findall("pip trusts: (.*)", done.stdout)) == {str(tmp_path / "public.pem")}
+    assert (done.stdout + done.stderr).count("corral1_") == 1, "only the line itself has the token as an argument"
+    assert {path.name for path in tmp_path.iterdir()} == {"api.pem", "public.pem", "bin", "corral"}
+
+
+@pytest.mark.parametrize(
+    ("issuer", "name"),
+    [(FOREIGN, "127.0.0.1"), (CLUSTER, "h9"), (PUBLIC, "h9")],
+    ids=["foreign CA", "cluster's CA, other name", "public CA, other name"],
+)
+@pytest.mark.parametrize("step", ["line", "script"])
+async def test_unverified_server_never_gets_the_token(tmp_path: Path, step: str, issuer: str, name: str) -> None:
+    with serve_files(server_context(tmp_path, name, cluster=issuer)) as server:
+        line = (await prepare_token(server))["command"]
+        if step == "script":  # The impostor appears after the line has fetched the script.
+            (tmp_path / PINNED).write_bytes(server.files[PINNED])
+            line, replaced = re.subn(r"s=\$\(.*?\)", f"s=$(grep '' {PINNED})", line)
+            assert replaced == 1
+        # The arguments of the shell into which the line is pasted must not reach curl.
+        done = await run_line(tmp_path, f"set -- --insecure; {line}", {}, **trust_store(tmp_path))
+    assert (done.returncode != 0, "curl: (60)" in done.stderr) == (True, True), done.stderr
+    assert server.requested == []
+    assert "joins:" not in done.stdout
 
 
 async def test_package_is_for_who_shows_a_token() -> None:
