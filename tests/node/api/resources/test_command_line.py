@@ -1,16 +1,25 @@
 """`/v1/commandline`: who gets the package, and that pip installs it from the URL that a page shows."""
 
+import shlex
+import subprocess
+import sys
+from functools import partial
 from hashlib import sha256
+from pathlib import Path
 
+import pytest
+import trio
 from trio.testing import MockClock
 
 from node.auth import tickets
 from node.config import VERSION
 from node.installation.wheels import NAME, make_wheel
+from tests.fakes.file_server import FileServer, serve_files
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, KEYS, Client
 from tests.node.api.definitions.test_accounts import enabled, member
 from tests.node.api.test_conventions import FIREFOX, header
+from tests.node.peers.certificates import server_context
 
 URL = "/v1/commandline"
 
@@ -49,3 +58,50 @@ async def test_while_access_is_open_the_line_needs_no_ticket() -> None:
     told = (await client.get(URL)).body
     assert told["command"] == f"pipx install '{BASE}{URL}/{NAME}#sha256={sha256(make_wheel()).hexdigest()}'"
     assert (await client.raw("GET", told["url"], headers=FIREFOX)).body == make_wheel()
+
+
+async def https_command(host: str) -> list[str]:
+    """Return the words of the command for a client that has reached the API at `https://host`."""
+    _, admin = await enabled()
+    told = await admin.ask("GET", URL, headers={"Host": host, "X-Forwarded-Proto": "https"})
+    return shlex.split(told.body["command"])
+
+
+@pytest.mark.parametrize(
+    ("host", "place"),
+    [("h1:8080", "h1:8080"), ("corral.example.org", "corral.example.org:443"), ("[fd00::1]", "[fd00::1]:443")],
+)
+async def test_https_line_uses_pip_and_exempts_only_its_own_host_and_port(host: str, place: str) -> None:
+    *words, url = await https_command(host)
+    assert words == ["PIPX_DEFAULT_BACKEND=pip", "pipx", "install", f"--pip-args=--trusted-host={place}"]
+    assert url.startswith(f"https://{place}{URL}/{NAME}?token=")
+
+
+async def run_pip(folder: Path, server: FileServer, *options: str) -> "subprocess.CompletedProcess[str]":
+    """Give pip the arguments that pipx would take from the line for `server`, and let it download into `folder`."""
+    *_, option, url = await https_command(server.url.removeprefix("https://"))
+    words = ["download", "--disable-pip-version-check", "--no-cache-dir", "--retries=0", *options]
+    words = [sys.executable, "-m", "pip", *words, option.removeprefix("--pip-args="), url]
+    run = partial(subprocess.run, words, cwd=folder, env={"PIP_CONFIG_FILE": "/dev/null"}, timeout=120)
+    return await trio.to_thread.run_sync(partial(run, capture_output=True, text=True))
+
+
+@pytest.mark.tier(2)
+async def test_pip_takes_only_the_pinned_package_from_a_server_with_the_clusters_certificate(tmp_path: Path) -> None:
+    with serve_files(server_context(tmp_path)) as server:
+        server.files[NAME] = make_wheel() + b"altered"
+        done = await run_pip(tmp_path, server, "--no-deps")
+        assert ("DO NOT MATCH THE HASHES" in done.stderr, (tmp_path / NAME).exists()) == (True, False), done.stderr
+        server.files[NAME] = make_wheel()
+        done = await run_pip(tmp_path, server, "--no-deps")
+    assert done.returncode == 0, done.stderr
+    assert (tmp_path / NAME).read_bytes() == make_wheel()
+
+
+@pytest.mark.tier(2)
+async def test_pip_still_verifies_an_index_on_another_port_of_the_host(tmp_path: Path) -> None:
+    with serve_files(server_context(tmp_path)) as server, serve_files(server_context(tmp_path)) as index:
+        server.files[NAME] = make_wheel()
+        done = await run_pip(tmp_path, server, "--index-url", index.url)
+    assert (done.returncode, "CERTIFICATE_VERIFY_FAILED" in done.stdout + done.stderr) == (1, True), done.stderr
+    assert (len(server.requested), index.requested) == (1, [])
