@@ -57,16 +57,16 @@ def _render_install_command(url: str, digest: str) -> str:
     pip does not know the cluster's CA, so the command exempts an HTTPS `url` from the certificate check. The digest
     authenticates the wheel, and the ticket in the URL gives access to nothing else.
     """
-    parts = urlsplit(url)
+    # pipx prefers uv, which reads a wheel's dependencies by range requests that the digest does not cover, so an
+    # impostor could add one.  Older releases of pipx refuse the option `--backend`, but ignore the variable.
+    install, parts = "PIPX_DEFAULT_BACKEND=pip pipx install", urlsplit(url)
     if parts.scheme != "https":
-        return f"pipx install '{url}#sha256={digest}'"
+        return f"{install} '{url}#sha256={digest}'"
     # Without a port, pip would exempt every port of the host, and one of them may be a package index.
     place = parts.netloc if parts.port else f"{parts.netloc}:443"
     option = shlex.quote(f"--pip-args=--trusted-host={place}")
     pinned = f"{parts._replace(netloc=place).geturl()}#sha256={digest}"
-    # pipx prefers uv, which reads a wheel's dependencies by range requests that the digest does not cover, so an
-    # impostor could add one.  Older releases of pipx refuse the option `--backend`, but ignore the variable.
-    return f"PIPX_DEFAULT_BACKEND=pip pipx install {option} '{pinned}'"
+    return f"{install} {option} '{pinned}'"
 
 
 def has_ticket(audited: AuditedRequest, keys: SigningKeys, now: int) -> bool:

@@ -22,6 +22,7 @@ from tests.node.api.test_conventions import FIREFOX, header
 from tests.node.peers.certificates import server_context
 
 URL = "/v1/commandline"
+INSTALL = "PIPX_DEFAULT_BACKEND=pip pipx install"
 
 
 async def test_everybody_who_may_log_in_gets_the_package_and_a_line_to_paste() -> None:
@@ -31,7 +32,7 @@ async def test_everybody_who_may_log_in_gets_the_package_and_a_line_to_paste() -
     for caller in (admin, reader, Client(replica, key=(key["publicValue"], key["secretValue"]))):
         told = (await caller.get(URL)).body
         assert (told["version"], told["fileName"]) == (VERSION, NAME)
-        assert told["command"] == f"pipx install '{told['url']}#sha256={sha256(make_wheel()).hexdigest()}'"
+        assert told["command"] == f"{INSTALL} '{told['url']}#sha256={sha256(make_wheel()).hexdigest()}'"
         response = await caller.raw("GET", told["links"]["package"])
         assert (response.status, response.body) == (200, make_wheel())
         assert header(response, "Content-Disposition") == f'attachment; filename="{NAME}"'
@@ -56,7 +57,7 @@ async def test_url_to_paste_is_good_for_five_minutes_and_for_nothing_else(autoju
 async def test_while_access_is_open_the_line_needs_no_ticket() -> None:
     client = Client(FakeReplica(open_access=True))
     told = (await client.get(URL)).body
-    assert told["command"] == f"pipx install '{BASE}{URL}/{NAME}#sha256={sha256(make_wheel()).hexdigest()}'"
+    assert told["command"] == f"{INSTALL} '{BASE}{URL}/{NAME}#sha256={sha256(make_wheel()).hexdigest()}'"
     assert (await client.raw("GET", told["url"], headers=FIREFOX)).body == make_wheel()
 
 
