@@ -7,6 +7,7 @@ An environment (`project` in the API) is an isolated set of hosts and stacks.  R
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from ipaddress import IPv6Address
 
 import msgspec
 
@@ -146,7 +147,17 @@ def urls_of(request: Request, scope: Scope) -> Urls:
 @lru_cache(maxsize=64)
 def _is_host(text: str) -> bool:
     match = _HOST.match(text)
-    return match is not None and (match[1] is None or _is_port(match[1]))
+    if match is None or (text.startswith("[") and not _is_ipv6(text[1:].partition("]")[0])):
+        return False
+    return match[1] is None or _is_port(match[1])
+
+
+def _is_ipv6(text: str) -> bool:
+    try:
+        IPv6Address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _is_port(text: str) -> bool:

@@ -78,6 +78,12 @@ async def test_https_line_uses_pip_and_exempts_only_its_own_host_and_port(host: 
     assert url.startswith(f"https://{place}{URL}/{NAME}?token=")
 
 
+@pytest.mark.parametrize("host", ["[:::]", "[1.2]", "[ab]:80", "h1:99999"])
+async def test_malformed_host_header_does_not_reach_the_line(host: str) -> None:
+    *_, url = await https_command(host)
+    assert url.startswith(f"https://localhost:443{URL}/")
+
+
 async def run_pip(folder: Path, server: FileServer, *options: str) -> "subprocess.CompletedProcess[str]":
     """Give pip the arguments that pipx would take from the line for `server`, and let it download into `folder`."""
     *_, option, url = await https_command(server.url.removeprefix("https://"))
