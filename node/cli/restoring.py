@@ -45,7 +45,7 @@ def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: 
     """Restore a cluster on this machine, and start its daemon. Returns only with --dry-run.
 
     `open_` reads and decrypts the backup. `flags` are the parsed options of `backup restore`. Raises CliError if this
-    machine is already in a cluster, or if the old cluster still has a leader.
+    machine is already in a cluster, if the old cluster still has a leader, or if a host answers that cannot rejoin.
     """
     daemon_settings, chosen = split_flags(flags)
     _refuse_member(daemon_settings)
@@ -77,9 +77,27 @@ def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: 
     if "working" in outcomes.values():
         try_ = "to restore it anyway, first stop the nodes of a majority of its voters"
         raise CliError("the old cluster still works; nothing was changed", "its hosts have a leader", try_)
+    _confirm_off(session, [host for host in hosts if host.node not in kept], outcomes, yes=flags["yes"])
     session.confirm("Restore the cluster on this machine?", yes=flags["yes"])
     _write(daemon_settings, make(dataclasses.replace(settings, facts=trio.run(check_host, daemon_settings, settings))))
     become_daemon(daemon_settings, "" if session.printer.json else WELCOME)
+
+
+def _confirm_off(
+    session: ApiSession, given_up: Collection[Host], outcomes: Mapping[int, ProbeOutcome], *, yes: bool
+) -> None:
+    """Raise CliError unless all hosts in `given_up` are silent, and the user confirms that they are off.
+
+    No probe can tell a dead host from one that is cut off or has a new address, so only the user can know.
+    """
+    if running := [host.name for host in given_up if outcomes[host.id] != "silent"]:
+        raise CliError(
+            f"these hosts still run, and cannot rejoin: {clean(', '.join(running))}; nothing was changed",
+            "they would run the same services as the restored cluster",
+            "`node recover` on one of them keeps their newer state; to restore anyway, first turn them off",
+        )
+    if given_up:
+        session.confirm(f"Are these hosts turned off: {clean(', '.join(host.name for host in given_up))}?", yes=yes)
 
 
 def _refuse_member(daemon_settings: DaemonSettings) -> None:
@@ -149,12 +167,21 @@ def _effects(
     for plane in (each for each in state.control_planes.values() if each.uuid in backup.etcd):
         name = state.environments[plane.environment_id].name
         lines.append(f"If the control hosts of {name} are lost, `node kubernetes recover` uses the backup's snapshot.")
+    return lines + _warnings([state.hosts[id_] for id_ in outcomes if state.hosts[id_].node not in kept], outcomes)
+
+
+def _warnings(given_up: Collection[Host], outcomes: Mapping[int, ProbeOutcome]) -> list[str]:
+    """Return the warnings about old hosts that are, or may be, still running."""
+    lines = []
     if "working" in outcomes.values():
         lines.append("THE OLD CLUSTER STILL WORKS: no restore is possible while it has a leader.")
-    elif "other CA" in outcomes.values():
-        lines.append("THE OLD CLUSTER IS STILL THERE, with a newer CA and state: stop it, or both run the services.")
+    elif any(outcomes[host.id] != "silent" for host in given_up):
+        lines.append("HOSTS THAT CANNOT REJOIN ARE ALIVE: no restore is possible until they are turned off.")
     elif "leaderless" in outcomes.values():
         lines.append("HOSTS WITH A NEWER STATE ARE ALIVE: `node recover` on one of them would keep it.")
-    if "silent" in outcomes.values():
-        lines.append("Make sure that the hosts that are given up are off, or two clusters will run the same services.")
+    if given_up:
+        lines.append(
+            "The hosts that are given up must be off, and stay off.  If they are only cut off or have new addresses,"
+            " two clusters will run the same services."
+        )
     return lines

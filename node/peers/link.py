@@ -125,6 +125,8 @@ class _Peer:
     waiting: dict[int, tuple[trio.Event, list[Frame]]] = field(default_factory=dict)
     next_number: int = 1
     connected: bool = False
+    is_reachable: bool = False
+    """Whether the latest attempt to connect has completed its TLS handshake, even if the peer then hung up."""
     is_used: bool = True
     """Whether the peer was used since the last sweep for idle connections."""
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
@@ -260,6 +262,11 @@ class Link:
         peer = self._peers.get(node)
         return peer is not None and peer.connected
 
+    def is_reachable(self, node: NodeId) -> bool:
+        """Whether `node` is this node, or its daemon has answered the latest attempt to connect, if only to refuse."""
+        peer = self._peers.get(node)
+        return node == self._hooks.me or (peer is not None and peer.is_reachable)
+
     def unconnected(self) -> list[NodeId]:
         """Return the peers that this node is trying to reach but has no connection to."""
         return [node for node, peer in self._peers.items() if not peer.connected]
@@ -329,7 +336,9 @@ class Link:
                 since, peer.kick = inf, trio.Event()
                 try:
                     peer.where = self._hooks.resolve(peer.node)
-                    if (channel := await self._connect(peer.node)) is not None:
+                    channel = await self._connect(peer.node)
+                    peer.is_reachable = channel is not None
+                    if channel is not None:
                         since = trio.current_time()
                         await self._run_connection(peer, channel)
                 except* Exception:
@@ -387,8 +396,8 @@ class Link:
                 await channel.close()
 
     def unknown_to(self) -> list[NodeId]:
-        """Return the nodes that refuse this node's connections because it is not a host in their state."""
-        return [node for node, why in self.refusals.items() if why == REFUSAL.decode()]
+        """Return the reachable nodes that refuse this node's connections because it is not a host in their state."""
+        return [node for node, why in self.refusals.items() if why == REFUSAL.decode() and self.is_reachable(node)]
 
     def _take_reply(self, peer: _Peer, frame: Frame) -> None:
         if frame.kind != Kind.FAILED or frame.number != 0:

@@ -129,6 +129,21 @@ def test_hosts_that_live_are_taken_back_and_nothing_is_touched_before_resume(
     eventually(lambda: {each["status"] for each in new.cluster()["members"] if each["hostId"]} == {"alive"}, "gossip")
 
 
+def test_restore_gives_up_only_hosts_that_are_silent_and_said_to_be_off(light: LightCluster, tmp_path: Path) -> None:
+    first, second, third = light.make(3)
+    file = tmp_path / "a.backup"
+    do(first, "backup", "create", str(file), "--password-stdin", stdin=f"{PASSPHRASE}\n")
+    do(first, "cluster", "rotate", "ca", "--yes")
+    light.kill(first)
+    light.kill(second)
+    eventually(lambda: third.cluster()["staleSince"], "h3 misses its leader")
+    new = light.host()
+    says(try_restore(new, file, "--yes"), 1, "still run, and cannot rejoin: h3")
+    says(try_restore(new, file, "--yes", "--keep", "h3"), 1, "still run, and cannot rejoin: h3")
+    light.kill(third)
+    says(try_restore(new, file, "--keep", "h2"), 1, "Are these hosts turned off: h1, h3?")
+
+
 @pytest.mark.parametrize("has_moved", variants([False], [True]))
 def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     light: LightCluster, tmp_path: Path, has_moved: bool
@@ -160,7 +175,9 @@ def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     if not has_moved:
         eventually(lambda: "THE OLD CLUSTER" in run_node("problems", *resume[3:]).out, "the refusal is reported")
     says(run_node(*resume), 1, "not back: h1, h2")
-    says(run_node(*resume, "--without", "h1"), 1, "not back: h2")
+    if not has_moved:
+        both = ("--without", "h1", "--without", "h2")
+        says(run_node(*resume, *both), 1, "h1 is not back, although it runs: it belongs to the old", "not back: h1, h2")
     assert new.ask("POST", "/v1/clusters/cluster?action=resume").status == 409
     assert new.cluster()["paused"]
 
@@ -169,6 +186,7 @@ def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     start(old[0], new)
     eventually(lambda: (old[0].cluster() or {}).get("paused"), "h1 follows the restored cluster")
     eventually(lambda: run_node(*resume, "--without", "h2").code == 0, "the operator says that h2 is off")
+    assert not any("THE OLD CLUSTER" in each for each in new.cluster()["alarms"])
     start(old[1], new)
     eventually(lambda: new.cluster()["alarms"] == [], "h2 follows too")
     eventually(lambda: {each["status"] for each in new.cluster()["members"] if each["hostId"]} == {"alive"}, "gossip")

@@ -74,17 +74,19 @@ async def _download(call: Call, row: Cluster, data: Input) -> Response:
 
 async def _preview(call: Call, row: Cluster, data: Input) -> Any:
     """Return what resuming a restored cluster would do."""
-    return await call.node.restored.plan_resume()
+    return await call.node.restored.plan_resume(data.get("without") or ())
 
 
 def _resume(call: Call, row: Cluster, data: Input) -> Deferred:
-    """Resume a restored cluster, unless a kept host is neither back nor declared to be off."""
+    """Resume a restored cluster, unless a kept host is neither back nor off."""
 
     async def command(access: Access) -> AnyCommand:
-        plan = await call.node.restored.plan_resume()
-        if awaited := [name for name in plan.awaited if name not in (data.get("without") or ())]:
-            why = f"these hosts are not back, and may still run the old cluster: {', '.join(awaited)}"
-            raise ApiError("Conflict", f"{why}; name them in `without` if they are off", field="without")
+        plan = await call.node.restored.plan_resume(data.get("without") or ())
+        if plan.awaited:
+            why = f"these hosts are not back, and may still run the old cluster: {', '.join(plan.awaited)}"
+            raise ApiError(
+                "Conflict", f"{why}; bring them back, or turn them off and name them in `without`", field="without"
+            )
         return ResumeCluster()
 
     return command
@@ -92,7 +94,7 @@ def _resume(call: Call, row: Cluster, data: Input) -> Deferred:
 
 BACKUP_ACTIONS = (
     Action("backup", _ACTIVE, input="stateBackupInput", answer=_download),
-    Action("planresume", _ACTIVE, output="resumePlan", answer=_preview, when=lambda call, row: row.is_paused),
+    Action("planresume", _ACTIVE, "resumeInput", "resumePlan", answer=_preview, when=lambda call, row: row.is_paused),
     Action("resume", _ACTIVE, "resumeInput", "cluster", command=_resume, when=lambda call, row: row.is_paused),
 )
 """The `cluster` actions for backups.
@@ -146,7 +148,7 @@ STATE_BACKUPS = (
             "without": define(
                 "array[string]",
                 CREATE | NULLABLE,
-                description="the names of awaited hosts that are known to be off; all others must be back",
+                description="the names of kept hosts that are off; a host that answers is awaited even if named here",
             )
         },
         acl={"admin": "c"},
@@ -156,7 +158,7 @@ STATE_BACKUPS = (
         id="resumePlan",
         plural="resumePlans",
         fields={
-            "awaitedHosts": define("array[string]", description="the names of the kept hosts that are not back"),
+            "awaitedHosts": define("array[string]", description="the names of the hosts that prevent `resume`"),
             "effects": define("array[string]", description="what `resume` will do, a sentence each"),
         },
         acl={"admin": ""},

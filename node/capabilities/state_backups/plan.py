@@ -118,13 +118,24 @@ def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
     return None
 
 
-def awaited_hosts(state: State, back: Collection[int]) -> list[str]:
-    """Return the names of the hosts that a restore has kept, but whose ids are not in `back`.
+class HostSurvey(msgspec.Struct, frozen=True):
+    """What the hosts of a restored cluster have said about their containers. A host in neither mapping is silent."""
 
-    Such hosts may still form the old cluster, so resuming without them could run each service twice.
+    unknown: Mapping[int, Sequence[str]]
+    """For the id of each host that is back, the names of its running containers that the restored state lacks."""
+    unready: Mapping[int, str]
+    """For the id of each host whose daemon runs but has not listed its containers, the reason."""
+
+
+def awaited_hosts(state: State, survey: HostSurvey, declared_off: Collection[str]) -> list[str]:
+    """Return the names of the kept hosts that prevent resuming a restored cluster.
+
+    A host that is not back may run the old cluster, so resuming could run each service twice. Silence does not prove
+    that a host is off, so the operator must name it in `declared_off`. That word does not count for a host that runs.
     """
     hosts = (host for host in state.hosts.values() if host.removed is None and not host.is_placeholder)
-    return sorted(host.name for host in hosts if host.id not in back)
+    absent = (host for host in hosts if host.id not in survey.unknown)
+    return sorted(host.name for host in absent if host.id in survey.unready or host.name not in declared_off)
 
 
 def old_cluster_alarms(state: State, me: NodeId, unknown_to: Collection[NodeId]) -> tuple[str, ...]:
@@ -139,25 +150,28 @@ def old_cluster_alarms(state: State, me: NodeId, unknown_to: Collection[NodeId])
     names = sorted(host.name for host in state.hosts.values() if host.removed is None and host.node in unknown_to)
     if not names:
         return ()
-    what = f"THE OLD CLUSTER HAS ELECTED A LEADER, and refused the restored one on {abbreviate(names, MAX_NAMED)}"
-    return (f"{what}: stop the daemons of its hosts, and start each one only after the previous one has rejoined",)
+    return (
+        "THE OLD CLUSTER HAS ELECTED A LEADER, and refuses the restored one. To keep the old cluster, turn this host"
+        " off. To go back to the backup, and lose all later changes, stop the daemons of the old hosts and start each"
+        f" only after the previous one has rejoined. Refused by {abbreviate(names, MAX_NAMED)}",
+    )
 
 
-def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> list[str]:
-    """Describe what will happen to containers when a restored cluster, which starts paused, is resumed.
-
-    `unknown` maps the id of each host that responded to the names of its containers that the restored state lacks.
-    """
+def describe_resuming(state: State, survey: HostSurvey) -> list[str]:
+    """Describe what will happen to containers when a restored cluster, which starts paused, is resumed."""
     rows = [row for row in state.containers.values() if row.removed is None]
     lines = []
     for host in (host for host in state.hosts.values() if host.removed is None):
         own = [row for row in rows if row.host_id == host.id]
-        if host.id not in unknown:
+        if host.id in survey.unready:
+            lines.append(f"{host.name} is not back, although it runs: {survey.unready[host.id]}")
+            continue
+        if host.id not in survey.unknown:
             lines.append(f"{host.name} is not back: its services move to other hosts, unless they have data there")
             continue
         differing = [row for row in own if (row.desired == "running") != (row.seen.status == "running")]
         effects = {
-            "stops and keeps what the backup does not know": unknown[host.id],
+            "stops and keeps what the backup does not know": survey.unknown[host.id],
             "stops": [row.title for row in differing if row.desired != "running"],
             "starts, with the image and settings of the backup": [
                 row.title for row in differing if row.desired == "running" and not has_ended(row)

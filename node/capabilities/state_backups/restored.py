@@ -13,10 +13,10 @@ from typing import Annotated, NamedTuple
 import msgspec
 import trio
 
-from node.capabilities.state_backups.plan import awaited_hosts, describe_resuming, old_cluster_alarms
+from node.capabilities.state_backups.plan import HostSurvey, awaited_hosts, describe_resuming, old_cluster_alarms
 from node.model import Host, host_of_node
 from node.parts import Part
-from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, Senders, json_codec
+from node.peers.rpc import EMPTY, PeerCaller, PeerClient, RequestFailedError, Rpc, Senders, fan_out, json_codec
 from node.plan.host.agent import pick_own
 from node.ports import Engine, EngineError, Offload, Replica
 from node.runtime.wakeup import Wakeup
@@ -25,6 +25,8 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
+LIST_TIMEOUT = 8.0
+"""Seconds that a host waits for Docker to list its containers."""
 CALL_EVERY, CHECK_EVERY = 1.0, 60.0
 """Seconds between rounds: while some hosts need an introduction, and otherwise."""
 MAX_INTRODUCED = 16
@@ -44,16 +46,14 @@ class ResumePlan(NamedTuple):
     effects: list[str]
     """What will happen to containers, a sentence each."""
     awaited: list[str]
-    """The names of the kept hosts that do not follow the restored cluster."""
+    """The names of the kept hosts that are neither back nor off."""
 
 
 INTRODUCE = Rpc(
     Kind.INTRODUCE, json_codec(PeerAddress), EMPTY, timeout=REPLY_TIMEOUT, senders=Senders.CERTIFICATE_HOLDERS
 )
 """Tells a host the caller's address.  A wrong address does no harm: TLS checks who answers there."""
-UNKNOWN_CONTAINERS = Rpc(
-    Kind.UNKNOWN_CONTAINERS, EMPTY, json_codec(list[str]), timeout=REPLY_TIMEOUT, errors=(EngineError,)
-)
+UNKNOWN_CONTAINERS = Rpc(Kind.UNKNOWN_CONTAINERS, EMPTY, json_codec(list[str]), timeout=LIST_TIMEOUT + REPLY_TIMEOUT)
 """Returns the names of a host's running containers that the restored state does not know."""
 
 
@@ -69,6 +69,8 @@ class RestoredHosts:
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
     unknown_to: Callable[[], Collection[NodeId]] = tuple
     """Returns the nodes that refuse this node's connections because they do not know it."""
+    is_reachable: Callable[[NodeId], bool] = lambda node: False
+    """Returns whether a node's daemon accepts TLS connections, even if it then refuses this node."""
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
     """The addresses of the nodes that most recently introduced themselves."""
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -125,22 +127,37 @@ class RestoredHosts:
             self.introduced = dict([*others, (caller.node, where)][-MAX_INTRODUCED:])
             self.join_gossip([where])  # All hosts that this one knows may be gone.
 
-    async def plan_resume(self) -> ResumePlan:
+    async def plan_resume(self, declared_off: Collection[str]) -> ResumePlan:
         """Ask all hosts what they run, and describe which containers resuming the cluster will stop, start or move.
 
-        A restored cluster is paused, and touches no container until an operator resumes it.
+        A restored cluster is paused, and touches no container until an operator resumes it. `declared_off` has the
+        names of the hosts that are off according to the operator.
         """
         state = self.replica.state
         hosts = [host for host in state.hosts.values() if host.removed is None]
-        unknown = await UNKNOWN_CONTAINERS.gather(self.link, hosts, None)
-        effects: list[str] = await self.offload(describe_resuming, state, unknown)
-        return ResumePlan(effects, awaited_hosts(state, unknown))
+        unknown, failures = await fan_out(
+            hosts, lambda host: UNKNOWN_CONTAINERS.call(self.link, host.node, None), timeout=UNKNOWN_CONTAINERS.timeout
+        )
+        refusing = self.unknown_to()
+        unready = {
+            host.id: "it belongs to the old cluster" if host.node in refusing else failures[host.id]
+            for host in hosts
+            if host.id in failures and self.is_reachable(host.node)
+        }
+        survey = HostSurvey(unknown, unready)
+        effects: list[str] = await self.offload(describe_resuming, state, survey)
+        return ResumePlan(effects, awaited_hosts(state, survey, declared_off))
 
     async def _list_unknown(self) -> list[str]:
-        have = await self.engine.list_containers()
         state = self.replica.state
         if not state.cluster.is_paused:
-            raise DecodeError("this host does not have the restored state")
+            raise RequestFailedError("it does not have the restored state")
+        try:
+            with trio.fail_after(LIST_TIMEOUT):
+                have = await self.engine.list_containers()
+        except (EngineError, trio.TooSlowError) as error:
+            why = str(error) or f"no answer within {LIST_TIMEOUT:g} s"
+            raise RequestFailedError(f"its Docker does not list the containers ({why})") from None
         known = {row.uuid for row in state.containers.values()}
         running = (one for one in pick_own(state, have) if one.status == "running")
         return sorted(one.given_name or one.name for one in running if one.uuid not in known)

@@ -219,15 +219,15 @@ def inspect(session: ApiSession, file: Path, key_file: Path | None, opens: bool,
     "--keep", multiple=True, metavar="HOST", help="Let this host rejoin later, although it is unreachable now."
 )
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask, and confirm that the hosts that are given up are off.")
 @host_options()
 @output_options()
 @pass_session
 def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdin: bool, **flags: Any) -> None:
     """Recreate the cluster of a backup on this machine, and start its node.
 
-    This machine becomes a new host and the only voter. Hosts that answer rejoin the cluster, the others are given up.
-    No container is touched until `node backup resume`.
+    This machine becomes a new host and the only voter. Hosts that answer rejoin the cluster. The others are given up,
+    and must be off. No container is touched until `node backup resume`.
     """
     require_linux("backup restore")
     from node.cli.restoring import restore_here
@@ -252,8 +252,9 @@ def resume(session: ApiSession, without: tuple[str, ...], dry_run: bool, yes: bo
     if not _cluster(session)["paused"]:
         session.printer.one({"effects": [], "paused": False}, "the cluster is not paused")
         return
-    plan = session.client.post(f"{CLUSTER}?action=planresume")
-    effects, awaited = plan["effects"], [name for name in plan.get("awaitedHosts", ()) if name not in without]
+    body = {"without": list(without)}
+    plan = session.client.post(f"{CLUSTER}?action=planresume", body)
+    effects, awaited = plan["effects"], plan.get("awaitedHosts", ())
     text = "\n".join(map(clean, effects)) or "All hosts run what the backup has."
     if not dry_run:
         session.note(text)
@@ -261,9 +262,9 @@ def resume(session: ApiSession, without: tuple[str, ...], dry_run: bool, yes: bo
             raise CliError(
                 f"the cluster stays paused, as these hosts are not back: {clean(', '.join(awaited))}",
                 "if they run without it, they may form the old cluster, and both would run the same services",
-                "start them one at a time, with `node start --detach --peer ADDRESS` and this host's address;"
-                " or name those that are off with --without",
+                "see `node problems`; start stopped daemons one at a time, with `node start --detach --peer ADDRESS`"
+                " and this host's address; or turn those hosts off, and name them with --without",
             )
         session.confirm("Resume the cluster?", yes=yes)
-        session.client.post(f"{CLUSTER}?action=resume", {"without": list(without)})
+        session.client.post(f"{CLUSTER}?action=resume", body)
     session.printer.one({"effects": effects, "paused": dry_run}, text if dry_run else "the cluster is resumed")

@@ -239,6 +239,16 @@ async def test_node_that_is_no_member_is_not_answered(tmp_path: Path) -> None:
         assert a.link.refused_by == {B}
 
 
+async def test_peer_that_refuses_is_reachable_until_its_daemon_ends(tmp_path: Path) -> None:
+    async with pair(tmp_path) as (a, b):
+        b.members.clear()
+        await expect_down(a, PATIENCE)
+        assert (a.link.is_reachable(B), a.link.unknown_to()) == (True, [B])
+        b.scope.cancel()
+        await until(lambda: not a.link.is_reachable(B))
+        assert a.link.unknown_to() == []
+
+
 @pytest.mark.parametrize("is_leaving", [False, True])
 async def test_refusal_is_an_error_only_for_a_node_that_did_not_ask_to_go(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, is_leaving: bool
