@@ -58,6 +58,8 @@ def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: 
         outcomes = dict(
             zip((host.id for host in hosts), pool.map(lambda host: _probe_host(host, cluster), hosts), strict=True)
         )
+    if flags["keep"] and CA not in backup.keys:
+        raise CliError("no host can be kept; nothing was changed", "the backup lacks the CA key", "leave out --keep")
     able = (host for host in hosts if CA in backup.keys and outcomes[host.id] != "other CA")
     kept = {host.node for host in able if outcomes[host.id] != "silent" or host.name in flags["keep"]}
     bits, environment_id = cluster.overlay_subnet_bits, _environment(state, flags["host_env"])
@@ -88,7 +90,8 @@ def _confirm_off(
 ) -> None:
     """Raise CliError unless all hosts in `given_up` are silent, and the user confirms that they are off.
 
-    No probe can tell a dead host from one that is cut off or has a new address, so only the user can know.
+    No probe can tell a dead host from one that is cut off or has a new address, and the backup does not list the hosts
+    that joined later. So only the user can know.
     """
     if running := [host.name for host in given_up if outcomes[host.id] != "silent"]:
         raise CliError(
@@ -96,8 +99,8 @@ def _confirm_off(
             "they would run the same services as the restored cluster",
             "`node recover` on one of them keeps their newer state; to restore anyway, first turn them off",
         )
-    if given_up:
-        session.confirm(f"Are these hosts turned off: {clean(', '.join(host.name for host in given_up))}?", yes=yes)
+    names = [*(host.name for host in given_up), "all hosts that joined after the backup"]
+    session.confirm(f"Are these turned off: {clean(', '.join(names))}?", yes=yes)
 
 
 def _refuse_member(daemon_settings: DaemonSettings) -> None:
@@ -154,7 +157,7 @@ def _effects(
     ]
     for host_id, found in summarize_given_up(state, outcomes).items():
         host = state.hosts[host_id]
-        why = "does not answer" if outcomes[host_id] == "silent" else "trusts another CA"
+        why = {"silent": "does not answer", "other CA": "trusts another CA"}.get(outcomes[host_id], "cannot rejoin")
         data = f"; services wait for its data: {found}" if found else ""
         fate = "rejoins, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
         if host.node in kept and outcomes[host_id] == "silent":
@@ -179,9 +182,8 @@ def _warnings(given_up: Collection[Host], outcomes: Mapping[int, ProbeOutcome]) 
         lines.append("HOSTS THAT CANNOT REJOIN ARE ALIVE: no restore is possible until they are turned off.")
     elif "leaderless" in outcomes.values():
         lines.append("HOSTS WITH A NEWER STATE ARE ALIVE: `node recover` on one of them would keep it.")
-    if given_up:
-        lines.append(
-            "The hosts that are given up must be off, and stay off.  If they are only cut off or have new addresses,"
-            " two clusters will run the same services."
-        )
+    lines.append(
+        "Hosts that are given up, or that joined after the backup, must be off and stay off.  If they are only cut off"
+        " or have new addresses, two clusters will run the same services."
+    )
     return lines

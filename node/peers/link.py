@@ -23,7 +23,7 @@ from node.peers.channel import Channel
 from node.peers.credentials import TlsContexts, is_untrusted_ca_error, server_name
 from node.peers.invalid_input import InvalidInput, InvalidInputLog, TruncatedFrameError
 from node.peers.outbox import NETWORK_ERRORS, Outbox
-from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcError, RpcHandler, Senders
+from node.peers.rpc import Contact, LinkDownError, PeerCaller, RequestFailedError, RpcError, RpcHandler, Senders
 from node.ports import Unavailable
 from node.runtime.error_groups import first_error, flatten
 from node.runtime.turns import BurstLimiter
@@ -125,7 +125,7 @@ class _Peer:
     waiting: dict[int, tuple[trio.Event, list[Frame]]] = field(default_factory=dict)
     next_number: int = 1
     connected: bool = False
-    is_reachable: bool = False
+    has_answered: bool = False
     """Whether the latest attempt to connect has completed its TLS handshake, even if the peer then hung up."""
     is_used: bool = True
     """Whether the peer was used since the last sweep for idle connections."""
@@ -262,10 +262,13 @@ class Link:
         peer = self._peers.get(node)
         return peer is not None and peer.connected
 
-    def is_reachable(self, node: NodeId) -> bool:
-        """Whether `node` is this node, or its daemon has answered the latest attempt to connect, if only to refuse."""
-        peer = self._peers.get(node)
-        return node == self._hooks.me or (peer is not None and peer.is_reachable)
+    def contact(self, node: NodeId) -> Contact:
+        """Return the outcome of the latest attempt to connect to `node`, which may be this node."""
+        if node == self._hooks.me:
+            return "answers"
+        if (peer := self._peers.get(node)) is None or not peer.has_answered:
+            return "other CA" if node in self.with_other_ca else "silent"
+        return "refuses" if self.refusals.get(node) == REFUSAL.decode() else "answers"
 
     def unconnected(self) -> list[NodeId]:
         """Return the peers that this node is trying to reach but has no connection to."""
@@ -337,7 +340,7 @@ class Link:
                 try:
                     peer.where = self._hooks.resolve(peer.node)
                     channel = await self._connect(peer.node)
-                    peer.is_reachable = channel is not None
+                    peer.has_answered = channel is not None
                     if channel is not None:
                         since = trio.current_time()
                         await self._run_connection(peer, channel)
@@ -358,7 +361,7 @@ class Link:
 
     async def _connect_to(self, node: NodeId, where: tuple[str, int]) -> Channel | None:
         tcp: trio.SocketStream | None = None
-        with trio.move_on_after(CONNECT_TIMEOUT):
+        with trio.move_on_after(CONNECT_TIMEOUT) as attempt:
             try:
                 tcp = await trio.open_tcp_stream(*where)
                 _set_tcp_timeouts(tcp)
@@ -370,6 +373,8 @@ class Link:
                 (self.with_other_ca.add if is_untrusted_ca_error(error) else self.with_other_ca.discard)(node)
                 self._invalid_inputs.note_error(error, f"node {node[:8]} at {where[0]}", trio.current_time())
                 log.debug("cannot reach %s at %s:%s: %s", node[:8], *where, error)
+        if attempt.cancelled_caught:
+            self.with_other_ca.discard(node)
         if tcp is not None:
             await trio.aclose_forcefully(tcp)
         return None
@@ -394,10 +399,6 @@ class Link:
             peer.connected = False
             with trio.CancelScope(shield=True):
                 await channel.close()
-
-    def unknown_to(self) -> list[NodeId]:
-        """Return the reachable nodes that refuse this node's connections because it is not a host in their state."""
-        return [node for node, why in self.refusals.items() if why == REFUSAL.decode() and self.is_reachable(node)]
 
     def _take_reply(self, peer: _Peer, frame: Frame) -> None:
         if frame.kind != Kind.FAILED or frame.number != 0:

@@ -12,7 +12,7 @@ from dataclasses import KW_ONLY, dataclass
 from enum import Enum, auto
 from functools import partial
 from math import inf
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, Literal, Protocol, TypeVar
 
 import msgspec
 import trio
@@ -26,6 +26,13 @@ from protocol.messages import Kind
 T = TypeVar("T")
 RequestT = TypeVar("RequestT")
 ReplyT = TypeVar("ReplyT")
+
+Contact = Literal["silent", "other CA", "refuses", "answers"]
+"""The outcome of an attempt to connect to a node.
+
+"other CA": a daemon at its address shows a certificate of an unknown CA. "refuses": the node does not know the caller
+as a host, and closes the connection.
+"""
 
 
 class RpcError(Exception):

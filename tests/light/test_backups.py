@@ -129,9 +129,10 @@ def test_hosts_that_live_are_taken_back_and_nothing_is_touched_before_resume(
     eventually(lambda: {each["status"] for each in new.cluster()["members"] if each["hostId"]} == {"alive"}, "gossip")
 
 
-def test_restore_gives_up_only_hosts_that_are_silent_and_said_to_be_off(light: LightCluster, tmp_path: Path) -> None:
+def test_old_host_counts_as_off_only_if_it_is_silent_and_said_to_be_off(light: LightCluster, tmp_path: Path) -> None:
     first, second, third = light.make(3)
-    file = tmp_path / "a.backup"
+    (key, recipient), file, keyed = make_key(tmp_path), tmp_path / "a.backup", tmp_path / "b.backup"
+    do(first, "backup", "create", str(keyed), "--recipient", recipient)
     do(first, "backup", "create", str(file), "--password-stdin", stdin=f"{PASSPHRASE}\n")
     do(first, "cluster", "rotate", "ca", "--yes")
     light.kill(first)
@@ -141,7 +142,16 @@ def test_restore_gives_up_only_hosts_that_are_silent_and_said_to_be_off(light: L
     says(try_restore(new, file, "--yes"), 1, "still run, and cannot rejoin: h3")
     says(try_restore(new, file, "--yes", "--keep", "h3"), 1, "still run, and cannot rejoin: h3")
     light.kill(third)
-    says(try_restore(new, file, "--keep", "h2"), 1, "Are these hosts turned off: h1, h3?")
+    says(try_restore(new, file, "--keep", "h2"), 1, "turned off: h1, h3, all hosts that joined after the backup?")
+
+    restore(light, new, keyed, key, "--keep", "h3")
+    light.start(third, wait=False)
+    resume = ("backup", "resume", "--without", "h3", "--socket", str(new.run / "api.sock"))
+    eventually(lambda: "has another CA" in run_node(*resume, "--dry-run").out, "h3 runs again")
+    says(run_node(*resume, "--yes"), 1, "not back: h3")
+    says(run_node("host", "rm", "h3", "--force", "--yes", *resume[4:]), 1, "while the restored cluster is paused")
+    light.kill(third)
+    eventually(lambda: run_node(*resume, "--yes").code == 0, "h3 is off")
 
 
 @pytest.mark.parametrize("has_moved", variants([False], [True]))

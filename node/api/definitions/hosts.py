@@ -146,6 +146,9 @@ def _remove(call: Call, row: Host, data: Input | None = None) -> Deferred:
 
 
 async def _checked_removal(call: Call, row: Host) -> RemoveHost:
+    if call.state.cluster.is_paused and not row.is_placeholder:  # `resume` would no longer check that it is off.
+        advice = f"first run `node backup resume`, with `--without {row.name}` if that host is off"
+        raise ApiError("Conflict", f"no host is removed while the restored cluster is paused: {advice}")
     removal = await in_slices(host_removal(call.state, row, lose_data=call.query.get("loseData") == "true"))
     if (machine := machine_of_host(call.state, row)) is None:
         return removal

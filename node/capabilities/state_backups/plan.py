@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 import msgspec
@@ -138,8 +138,8 @@ def awaited_hosts(state: State, survey: HostSurvey, declared_off: Collection[str
     return sorted(host.name for host in absent if host.id in survey.unready or host.name not in declared_off)
 
 
-def old_cluster_alarms(state: State, me: NodeId, unknown_to: Collection[NodeId]) -> tuple[str, ...]:
-    """Return an alarm if `me` has restored the cluster, and hosts in `unknown_to` refuse it as an unknown node.
+def old_cluster_alarms(state: State, me: NodeId, refuses: Callable[[NodeId], bool]) -> tuple[str, ...]:
+    """Return an alarm if `me` has restored the cluster, and a host `refuses` it as an unknown node.
 
     Every follower of the restored cluster knows its founder, and a host without a leader accepts unknown nodes. So a
     host that refuses the founder has a leader in another Raft group.
@@ -147,13 +147,13 @@ def old_cluster_alarms(state: State, me: NodeId, unknown_to: Collection[NodeId])
     cluster = state.cluster
     if cluster.restore is None or cluster.recovery is None or cluster.recovery.founder != me:
         return ()
-    names = sorted(host.name for host in state.hosts.values() if host.removed is None and host.node in unknown_to)
+    names = sorted(host.name for host in state.hosts.values() if host.removed is None and refuses(host.node))
     if not names:
         return ()
     return (
-        "THE OLD CLUSTER HAS ELECTED A LEADER, and refuses the restored one. To keep the old cluster, turn this host"
-        " off. To go back to the backup, and lose all later changes, stop the daemons of the old hosts and start each"
-        f" only after the previous one has rejoined. Refused by {abbreviate(names, MAX_NAMED)}",
+        "THE OLD CLUSTER HAS ELECTED A LEADER, and refuses the restored one. To keep the old cluster, turn off all"
+        " hosts of the restored one. To go back to the backup, and lose all later changes, stop the daemons of the old"
+        f" hosts and start each only after the previous one has rejoined. Refused by {abbreviate(names, MAX_NAMED)}",
     )
 
 

@@ -16,8 +16,20 @@ import trio
 from node.capabilities.state_backups.plan import HostSurvey, awaited_hosts, describe_resuming, old_cluster_alarms
 from node.model import Host, host_of_node
 from node.parts import Part
-from node.peers.rpc import EMPTY, PeerCaller, PeerClient, RequestFailedError, Rpc, Senders, fan_out, json_codec
+from node.peers.rpc import (
+    EMPTY,
+    TEXT,
+    Contact,
+    PeerCaller,
+    PeerClient,
+    RequestFailedError,
+    Rpc,
+    Senders,
+    fan_out,
+    json_codec,
+)
 from node.plan.host.agent import pick_own
+from node.plan.host.recovery import generation_of
 from node.ports import Engine, EngineError, Offload, Replica
 from node.runtime.wakeup import Wakeup
 from protocol.errors import DecodeError
@@ -31,6 +43,11 @@ CALL_EVERY, CHECK_EVERY = 1.0, 60.0
 """Seconds between rounds: while some hosts need an introduction, and otherwise."""
 MAX_INTRODUCED = 16
 """Most entries in `RestoredHosts.introduced`."""
+CONTACT_PROBLEMS: dict[Contact, str] = {
+    "refuses": "it belongs to the old cluster",
+    "other CA": "the daemon at its address has another CA; turn it off, unless it has only missed a rotation",
+}
+"""Why a running host is not back, for the outcomes of a connection that allow no request."""
 
 
 class PeerAddress(NamedTuple):
@@ -53,8 +70,11 @@ INTRODUCE = Rpc(
     Kind.INTRODUCE, json_codec(PeerAddress), EMPTY, timeout=REPLY_TIMEOUT, senders=Senders.CERTIFICATE_HOLDERS
 )
 """Tells a host the caller's address.  A wrong address does no harm: TLS checks who answers there."""
-UNKNOWN_CONTAINERS = Rpc(Kind.UNKNOWN_CONTAINERS, EMPTY, json_codec(list[str]), timeout=LIST_TIMEOUT + REPLY_TIMEOUT)
-"""Returns the names of a host's running containers that the restored state does not know."""
+UNKNOWN_CONTAINERS = Rpc(Kind.UNKNOWN_CONTAINERS, TEXT, json_codec(list[str]), timeout=LIST_TIMEOUT + REPLY_TIMEOUT)
+"""Returns the names of a host's running containers that the restored state does not know.
+
+The request is the generation of the caller's Raft group, in decimal. Release 0.4 sends none, and ignores it.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -67,10 +87,8 @@ class RestoredHosts:
     link: PeerClient
     offload: Offload
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
-    unknown_to: Callable[[], Collection[NodeId]] = tuple
-    """Returns the nodes that refuse this node's connections because they do not know it."""
-    is_reachable: Callable[[NodeId], bool] = lambda node: False
-    """Returns whether a node's daemon accepts TLS connections, even if it then refuses this node."""
+    contact: Callable[[NodeId], Contact] = lambda node: "silent"
+    """Returns the outcome of the latest attempt to connect to a node."""
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
     """The addresses of the nodes that most recently introduced themselves."""
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -78,9 +96,7 @@ class RestoredHosts:
     @property
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
-        handlers = INTRODUCE.serve(self._handle_introduction) | UNKNOWN_CONTAINERS.serve(
-            lambda *_: self._list_unknown()
-        )
+        handlers = INTRODUCE.serve(self._handle_introduction) | UNKNOWN_CONTAINERS.serve(self._list_unknown)
         return Part(
             "restored hosts",
             self.run,
@@ -103,7 +119,7 @@ class RestoredHosts:
             await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, min_interval=CALL_EVERY)
 
     def _alarms(self) -> tuple[str, ...]:
-        return old_cluster_alarms(self.replica.state, self.me, self.unknown_to())
+        return old_cluster_alarms(self.replica.state, self.me, lambda node: self.contact(node) == "refuses")
 
     def _missing_from_gossip(self) -> list[Host]:
         """Return the hosts that gossip does not hear: all for the leader, and the voters for one that may campaign."""
@@ -135,22 +151,24 @@ class RestoredHosts:
         """
         state = self.replica.state
         hosts = [host for host in state.hosts.values() if host.removed is None]
+        generation = str(generation_of(state))
         unknown, failures = await fan_out(
-            hosts, lambda host: UNKNOWN_CONTAINERS.call(self.link, host.node, None), timeout=UNKNOWN_CONTAINERS.timeout
+            hosts,
+            lambda host: UNKNOWN_CONTAINERS.call(self.link, host.node, generation),
+            timeout=UNKNOWN_CONTAINERS.timeout,
         )
-        refusing = self.unknown_to()
         unready = {
-            host.id: "it belongs to the old cluster" if host.node in refusing else failures[host.id]
-            for host in hosts
-            if host.id in failures and self.is_reachable(host.node)
+            host_id: CONTACT_PROBLEMS.get(contact, why)
+            for host_id, why in failures.items()
+            if (contact := self.contact(state.hosts[host_id].node)) != "silent"
         }
         survey = HostSurvey(unknown, unready)
         effects: list[str] = await self.offload(describe_resuming, state, survey)
         return ResumePlan(effects, awaited_hosts(state, survey, declared_off))
 
-    async def _list_unknown(self) -> list[str]:
+    async def _list_unknown(self, caller: PeerCaller, generation: str) -> list[str]:
         state = self.replica.state
-        if not state.cluster.is_paused:
+        if not state.cluster.is_paused or generation not in ("", str(generation_of(state))):
             raise RequestFailedError("it does not have the restored state")
         try:
             with trio.fail_after(LIST_TIMEOUT):

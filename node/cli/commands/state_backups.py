@@ -219,7 +219,7 @@ def inspect(session: ApiSession, file: Path, key_file: Path | None, opens: bool,
     "--keep", multiple=True, metavar="HOST", help="Let this host rejoin later, although it is unreachable now."
 )
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask, and confirm that the hosts that are given up are off.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask, and confirm that all old hosts that are not kept are off.")
 @host_options()
 @output_options()
 @pass_session
@@ -227,7 +227,7 @@ def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdi
     """Recreate the cluster of a backup on this machine, and start its node.
 
     This machine becomes a new host and the only voter. Hosts that answer rejoin the cluster. The others are given up,
-    and must be off. No container is touched until `node backup resume`.
+    and must be off, as must hosts that joined after the backup. No container is touched until `node backup resume`.
     """
     require_linux("backup restore")
     from node.cli.restoring import restore_here
@@ -250,21 +250,24 @@ def resume(session: ApiSession, without: tuple[str, ...], dry_run: bool, yes: bo
     All hosts that the restore has kept must be back, since they could otherwise run the old cluster beside this one.
     """
     if not _cluster(session)["paused"]:
-        session.printer.one({"effects": [], "paused": False}, "the cluster is not paused")
+        session.printer.one({"awaitedHosts": [], "effects": [], "paused": False}, "the cluster is not paused")
         return
     body = {"without": list(without)}
     plan = session.client.post(f"{CLUSTER}?action=planresume", body)
     effects, awaited = plan["effects"], plan.get("awaitedHosts", ())
     text = "\n".join(map(clean, effects)) or "All hosts run what the backup has."
+    if dry_run and awaited:
+        text += f"\nThe cluster cannot be resumed yet, and waits for {clean(', '.join(awaited))}."
     if not dry_run:
         session.note(text)
         if awaited:
             raise CliError(
                 f"the cluster stays paused, as these hosts are not back: {clean(', '.join(awaited))}",
                 "if they run without it, they may form the old cluster, and both would run the same services",
-                "see `node problems`; start stopped daemons one at a time, with `node start --detach --peer ADDRESS`"
-                " and this host's address; or turn those hosts off, and name them with --without",
+                "fix what is said above and in `node problems`; start stopped daemons one at a time, with `node start"
+                " --detach --peer ADDRESS` and this host's address; name hosts that are turned off with --without",
             )
         session.confirm("Resume the cluster?", yes=yes)
         session.client.post(f"{CLUSTER}?action=resume", body)
-    session.printer.one({"effects": effects, "paused": dry_run}, text if dry_run else "the cluster is resumed")
+    result = {"awaitedHosts": list(awaited), "effects": effects, "paused": dry_run}
+    session.printer.one(result, text if dry_run else "the cluster is resumed")

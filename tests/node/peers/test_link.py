@@ -15,7 +15,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.link import HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, MAX_CONCURRENT_REQUESTS, Link, LinkHooks
-from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler, Senders
+from node.peers.rpc import Contact, LinkDownError, PeerCaller, RequestFailedError, RpcHandler, Senders
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -239,14 +239,22 @@ async def test_node_that_is_no_member_is_not_answered(tmp_path: Path) -> None:
         assert a.link.refused_by == {B}
 
 
-async def test_peer_that_refuses_is_reachable_until_its_daemon_ends(tmp_path: Path) -> None:
-    async with pair(tmp_path) as (a, b):
-        b.members.clear()
-        await expect_down(a, PATIENCE)
-        assert (a.link.is_reachable(B), a.link.unknown_to()) == (True, [B])
-        b.scope.cancel()
-        await until(lambda: not a.link.is_reachable(B))
-        assert a.link.unknown_to() == []
+@pytest.mark.parametrize("contact", ["answers", "refuses", "other CA"])
+@pytest.mark.parametrize("drops_packets", [False, True])
+async def test_contact_tells_how_a_peer_answers_until_it_is_off(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, contact: Contact, drops_packets: bool
+) -> None:
+    async with pair(tmp_path, cluster_of_b=("d" if contact == "other CA" else "c") * 32) as (a, b):
+        if contact == "refuses":
+            b.members.clear()
+        with suppress(LinkDownError):
+            await a.link.request(B, Kind.SUBMIT, b"", timeout=PATIENCE)
+        assert a.link.contact(B) == contact
+        monkeypatch.setattr("node.peers.link.CONNECT_TIMEOUT", 0.2)
+        with socket.create_server(("127.0.0.1", 0)) as mute:
+            b.port = mute.getsockname()[1] if drops_packets else b.port
+            b.scope.cancel()
+            await until(lambda: a.link.contact(B) == "silent")
 
 
 @pytest.mark.parametrize("is_leaving", [False, True])

@@ -4,11 +4,13 @@ from typing import Literal, get_args
 
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.engine.memory import MemoryEngine
-from node.peers.rpc import LinkDownError, PeerCaller
+from node.model import ClusterRecovery, State
+from node.peers.rpc import Contact, LinkDownError, PeerCaller
 from node.ports import EngineContainer, EngineError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -17,14 +19,33 @@ from tests.fakes.replica import START, FakeReplica
 from tests.fakes.states import grown, node_id
 from tests.node.capabilities.state_backups.test_restore import after_restore
 
-Condition = Literal["back", "silent", "old cluster", "old state", "Docker fails", "Docker hangs", "daemon hangs"]
+Condition = Literal[
+    "back",
+    "silent",
+    "old cluster",
+    "other CA",
+    "old state",
+    "other restore",
+    "Docker fails",
+    "Docker hangs",
+    "daemon hangs",
+]
 REASONS: dict[Condition, str] = {
     "old cluster": "it belongs to the old cluster",
     "old state": "it does not have the restored state",
+    "other restore": "it does not have the restored state",
+    "other CA": "the daemon at its address has another CA; turn it off, unless it has only missed a rotation",
     "Docker fails": "its Docker does not list the containers (the socket is gone)",
     "Docker hangs": "its Docker does not list the containers (no answer within 8 s)",
     "daemon hangs": "no answer within 11 s",
 }
+CONTACTS: dict[Condition, Contact] = {"silent": "silent", "old cluster": "refuses", "other CA": "other CA"}
+
+
+def restored_state(generation: int) -> State:
+    state = after_restore(grown(2), is_paused=True)
+    recovery = ClusterRecovery(generation=generation, founder=node_id(1))
+    return replace(state, cluster=replace(state.cluster, recovery=recovery))
 
 
 class SecondHost(MemoryEngine):
@@ -33,11 +54,10 @@ class SecondHost(MemoryEngine):
     def __init__(self, condition: Condition) -> None:
         super().__init__(lambda: START)
         self.condition = condition
-        restored = after_restore(grown(2), is_paused=True)
-        own = grown(2) if condition == "old state" else restored
+        restored = restored_state(2)
+        own = {"old state": grown(2), "other restore": restored_state(1)}.get(condition, restored)
         self.first = RestoredHosts(node_id(1), FakeReplica(restored), MemoryEngine(lambda: START), self, run_here)
-        self.first.unknown_to = lambda: [node_id(2)] if condition == "old cluster" else []
-        self.first.is_reachable = lambda node: condition != "silent"
+        self.first.contact = lambda node: CONTACTS.get(condition, "answers")
         self.second = RestoredHosts(node_id(2), FakeReplica(own), self, self, run_here)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
@@ -48,7 +68,7 @@ class SecondHost(MemoryEngine):
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         host = self.first if node == node_id(1) else self.second
-        if host is self.second and self.condition in ("silent", "old cluster"):
+        if host is self.second and self.condition in CONTACTS:
             raise LinkDownError("the connection is closed")
         if host is self.second and self.condition == "daemon hangs":
             await trio.sleep_forever()
