@@ -104,7 +104,7 @@ def _uses_on(state: State, host: Host) -> Iterator[tuple[DataKind, str, str, int
         if service_exists(state, left.service_id):
             yield "anonymous", left.name, left.path, left.service_id, 0
     for row in state.containers.values():
-        if row.host_id == host.id and row.removed is None:
+        if row.host_id == host.id and row.removed is None and (row.launch.data_volumes or row.anonymous_volumes):
             for name in local_data(row.launch):
                 yield _kind_of(name), name, "", row.service_id or 0, row.id
             for path, name in anonymous_data(row).items():

@@ -31,7 +31,6 @@ from node.model import (
     MAX_LEFT_PODS,
     MAX_STATUS_MESSAGE,
     SILENT_ENGINE,
-    Container,
     Done,
     Host,
     JoinToken,
@@ -42,7 +41,7 @@ from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
 from node.state.host_removal import check_safe_to_remove
-from node.state.jobs import outlives_host, without_host
+from node.state.jobs import outlives_host, runs_once, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_copies import GLOBAL_SLOT, is_global_service, record_uses
@@ -357,13 +356,13 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     lost = data_on_host(txn.view(), row.id) if command.lose_data else ()
     with_data = {each for data in lost for each in data.container_ids}
     there = txn.allocations.rows_on_host.get(row.id, {}).values()
-    jobs = [each for each in there if outlives_host(txn.allocations.unit_of(each))]
+    maybe_of_jobs = (each for each in there if each.sidekick or runs_once(each.launch))
+    jobs = [each for each in maybe_of_jobs if outlives_host(txn.allocations.unit_of(each))]
     for job in sorted(jobs, key=lambda each: each.id):
         txn.put(without_host(job))
-    for container in list(txn.table(Container).values()):
-        if container.host_id == row.id and container.removed is None:
-            message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
-            txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
+    for _, container in sorted(txn.allocations.rows_on_host.get(row.id, {}).items()):
+        message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
+        txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
     remove_system_services(txn, row.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
