@@ -16,7 +16,7 @@ import click
 from node.cli.commands.containers import check_name_unused
 from node.cli.commands.execs import attach_stdio
 from node.cli.completing import complete_names
-from node.cli.ending import exit_on_signals
+from node.cli.ending import exit_on_signals, ignore_repeated_signals
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.finding import containers_of
 from node.cli.following import PROGRESS_DELAY, PollResult, follow
@@ -142,8 +142,8 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
     body |= {} if given["entrypoint"] is None else {"entryPoint": [given["entrypoint"]]}
     made = session.client.post(session.path("container"), body)
     has_exited = is_detached = False
-    try:
-        with exit_on_signals():
+    with exit_on_signals():
+        try:
             if not detach:
                 code, has_exited = _attach(session, made), True
                 return code
@@ -151,13 +151,14 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
             is_detached = True
             click.echo(name)
             return 0
-    except NotConverged as timeout:
-        raise CliError(f"{name} has not started in time, and is removed", timeout.why, "see `node problems`") from None
-    except (KeyboardInterrupt, Interrupted):
-        raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
-    finally:
-        if not is_detached and (removes or not has_exited):
-            _clean_up(session, made, removes=removes)
+        except NotConverged as timeout:
+            what = f"{name} has not started in time, and is removed"
+            raise CliError(what, timeout.why, "see `node problems`") from None
+        except (KeyboardInterrupt, Interrupted):
+            raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
+        finally:
+            if not is_detached and (removes or not has_exited):
+                _clean_up(session, made, removes=removes)
 
 
 def _attach(session: ApiSession, made: Json) -> int:
@@ -197,11 +198,15 @@ def _wait(session: ApiSession, made: Json, is_ready: Callable[[Json], object]) -
 def _clean_up(session: ApiSession, made: Json, *, removes: bool) -> None:
     """Stop the container, or remove it if `removes` is set or it never started."""
     path = session.path("container", made["id"])
+    advice = f"`node container rm {made['name']}` removes it"
     try:
-        row = session.client.get(path)
-        if removes or not row["startCount"]:
-            session.client.delete(path)
-        elif "stop" in row["actions"]:
-            session.act("container", made["id"], "stop")
+        with ignore_repeated_signals():
+            row = session.client.get(path)
+            if removes or not row["startCount"]:
+                session.client.delete(path)
+            elif "stop" in row["actions"]:
+                session.act("container", made["id"], "stop")
+    except KeyboardInterrupt:
+        raise Interrupted(f"{made['name']} may be left", try_=advice) from None
     except CliError as error:
-        session.note(f"{made['name']} is left ({error.message}): `node container rm {made['name']}` removes it")
+        session.note(f"{made['name']} is left ({error.message}): {advice}")

@@ -3,8 +3,9 @@
 import inspect
 import math
 import re
+import signal
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from types import CodeType
 from typing import Any
@@ -156,3 +157,33 @@ def test_one_off_container_that_does_not_start_in_time_is_removed(stalled: Typed
     result = stalled("run", "--name", "job", "--wait-timeout", "0", "alpine")
     assert (result.code, "job has not started in time" in result.err) == (1, True)
     assert [row.desired for row in served.replica.state.containers.values() if row.name == "job"] == ["removed"]
+
+
+def interrupt_twice(monkeypatch: pytest.MonkeyPatch, number: signal.Signals) -> None:
+    """Send a signal while `node run` waits for its container, and again just before it removes the container."""
+    delete = Client.delete
+
+    def signal_and_delete(client: Client, path: str) -> object:
+        signal.raise_signal(number)
+        return delete(client, path)
+
+    monkeypatch.setattr("node.cli.commands.runs.follow", lambda *_, **__: signal.raise_signal(number))
+    monkeypatch.setattr(Client, "delete", signal_and_delete)
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_one_off_container_is_removed_although_the_signal_comes_twice(
+    stalled: Typed, served: Served, monkeypatch: pytest.MonkeyPatch, number: signal.Signals
+) -> None:
+    interrupt_twice(monkeypatch, number)
+    monkeypatch.setattr("node.cli.ending.REPEAT_WINDOW", 3600)
+    with suppress(SystemExit):
+        stalled("run", "--name", "job", "--rm", "alpine")
+    assert [row.desired for row in served.replica.state.containers.values() if row.name == "job"] == ["removed"]
+
+
+def test_later_ctrl_c_ends_the_cleanup_and_names_the_container(stalled: Typed, monkeypatch: pytest.MonkeyPatch) -> None:
+    interrupt_twice(monkeypatch, signal.SIGINT)
+    monkeypatch.setattr("node.cli.ending.REPEAT_WINDOW", 0)
+    result = stalled("run", "--name", "job", "--rm", "alpine")
+    assert (result.code, "job may be left" in result.err) == (130, True), result.err
