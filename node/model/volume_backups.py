@@ -14,6 +14,8 @@ REPLACING = "replacing the data"
 
 Logs hold it and replicas of all releases compare it, so it is part of the format and must never be reworded.
 """
+LOCKED = "waiting for a lock on the repository; that of an interrupted backup expires after 30 minutes"
+"""The message of a backup that another restic process keeps waiting. Clients compare it."""
 
 
 class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -33,7 +33,7 @@ from node.capabilities.volumes.foreign import check_foreign_volumes
 from node.capabilities.volumes.plan.backups import safest_mode, volumes_of_other_schedules, why_incomplete
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
-from node.model.volume_backups import LIVE_WARNING, REPLACING
+from node.model.volume_backups import LIVE_WARNING, LOCKED, REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, Unavailable, VolumeFiles
 from node.runtime.slices import in_slices
 from node.sizes import render_size
@@ -70,7 +70,6 @@ deleted, because they may be good ones whose markers a user has removed.
 """
 MAX_OUTPUT_TAIL_BYTES = 300
 """How much of the end of the pre-backup command's output is kept for an error message."""
-LOCKED = "waiting for a lock on the repository; that of a failed host expires after 30 minutes"
 NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
 """Advice for when this host cannot safely back up a volume while its containers run."""
 

@@ -24,7 +24,7 @@ from node.capabilities.volumes.plan.backups import due_check, next_backup
 from node.commands import CreateVolumeTask, ReportVolumeTask
 from node.config import Folders
 from node.model import Host, RefusedError, VolumeTask, host_of_node
-from node.model.volume_backups import REPLACING
+from node.model.volume_backups import LOCKED, REPLACING
 from node.parts import Part
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
 from node.runtime.slices import in_slices
@@ -202,12 +202,21 @@ class VolumeBackups:
                     task, state, restic, self.engine, quiescer.files, quiescer, self.offload, report_progress
                 )
                 nursery.start_soon(self._watch, copy, nursery.cancel_scope)
+                nursery.start_soon(self._schedule_while_locked, copy)
                 outcome = self._report(task, "done", await copy.run())
             except (ResticError, EngineError, OSError, RefusedError, Unavailable) as error:
                 outcome = self._report(task, "failed", str(error))
             nursery.cancel_scope.cancel()
         log.log(logging.INFO if outcome.state == "done" else logging.WARNING, "%s: %s", task.operation, outcome.message)
         return outcome
+
+    async def _schedule_while_locked(self, copy: VolumeTaskRun) -> None:
+        """Create the next scheduled backup even while `copy` waits for a lock, so that its housekeeping gives way."""
+        while True:
+            await trio.sleep(SCHEDULE_POLL_INTERVAL)
+            if copy.progress == LOCKED and len(self._open_tasks(copy.task.host_id)) == 1:
+                with suppress(Unavailable):
+                    await self._follow_schedules(self.replica.state.hosts[copy.task.host_id])
 
     async def _watch(self, copy: VolumeTaskRun, scope: trio.CancelScope) -> None:
         """Report the progress, end a task that was canceled, and keep a backup from delaying others needlessly."""

@@ -6,12 +6,15 @@ Each run has a time limit, and its output has a bound.
 
 import os
 import re
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
+from itertools import count
 from pathlib import Path
 from signal import SIGINT
+from typing import Annotated
 
 import msgspec
 import trio
@@ -40,10 +43,15 @@ VERIFIED_PARTS = 50
 """One verification downloads one of this many parts of a repository's data."""
 LOCK_RETRY = 5.0
 """Seconds between attempts while the repository is locked."""
+ATTEMPTS_PER_UNLOCK = 12
+"""Number of such attempts between two searches for expired locks."""
+LOCK_LIFETIME = timedelta(minutes=30)
+"""The age at which restic considers a lock expired. A running restic renews its lock every five minutes."""
 MISSING = "restic is not installed on this host: `apt-get install restic`"
 _NO_REPOSITORY_YET = ("unable to open config file", "bucket does not exist")
 """restic 0.18 tries a missing bucket again and again, so only its last words before the time limit say so."""
 _RETRY_PREFIX = re.compile(r"^.* returned error, retrying after \S+: ")
+_LOCK_ID = re.compile(r"^[0-9a-f]{64}$", re.MULTILINE)
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY")
 
 
@@ -84,6 +92,24 @@ class WorkFolder:
 
     path: Path
     descriptor: int
+
+
+class RepositoryLock(msgspec.Struct, frozen=True):
+    """The output of `restic cat lock`: when the lock was last renewed, and on which machine."""
+
+    time: Annotated[datetime, msgspec.Meta(tz=True)]
+    hostname: str = ""
+
+
+def should_unlock(locks: Sequence[RepositoryLock], hostname: str, now: datetime) -> bool:
+    """Return whether `restic unlock` on the machine `hostname` would remove expired locks, and do nothing else.
+
+    Restic judges a younger lock with its own hostname by sending SIGHUP to the lock's process id. After a reboot, that
+    kills an unrelated process. If another machine has the same hostname, it removes the lock of a running backup, whose
+    data a prune then deletes.
+    """
+    current = [each for each in locks if now - each.time <= LOCK_LIFETIME]
+    return len(current) < len(locks) and all(each.hostname != hostname for each in current)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +163,7 @@ class Restic:
         exceeds `most_bytes`.
         """
         with trio.move_on_after(timeout):
-            while True:
+            for attempt in count():
                 output = ProgramOutput(on_line, most_bytes)
                 try:
                     return await self._run_once(words, stdin, cwd, output)
@@ -145,10 +171,22 @@ class Restic:
                     if not waits_for_lock:
                         raise
                 on_locked()
-                await self._run_once(("unlock",), b"", None, ProgramOutput())  # Only the locks of dead processes.
+                if attempt % ATTEMPTS_PER_UNLOCK == 0:
+                    await self._remove_expired_locks()
                 await trio.sleep(LOCK_RETRY)
         reason = _reason(output.stderr[-MAX_ERRORS:]) or f"is {self.location} reachable, and not locked?"
         raise ResticError(f"restic has not finished in {timeout:.0f} s: {reason}")
+
+    async def _remove_expired_locks(self) -> None:
+        async def run(*words: str) -> bytes:
+            return await self._run_once(("--no-lock", "--quiet", *words), b"", None, ProgramOutput())
+
+        locks = []
+        for lock_id in _LOCK_ID.findall((await run("list", "locks")).decode(errors="replace")):
+            with suppress(ResticError, msgspec.DecodeError):  # It was released meanwhile, or `unlock` skips it too.
+                locks.append(msgspec.json.decode(await run("cat", "lock", lock_id), type=RepositoryLock))
+        if should_unlock(locks, socket.gethostname(), datetime.now(UTC)):
+            await run("unlock")
 
     async def _run_once(
         self, words: tuple[str, ...], stdin: bytes, cwd: WorkFolder | None, out: ProgramOutput

@@ -22,7 +22,6 @@ from msgspec.structs import replace
 
 from node.capabilities.volumes.backups import copying
 from node.capabilities.volumes.backups.change_tracking import flush, mark_changed
-from node.capabilities.volumes.backups.copying import LOCKED
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.repositories import list_snapshots
@@ -32,6 +31,7 @@ from node.commands import Batch, MarkHostDown, MarkHostUp, Observation, RemoveHo
 from node.config import Folders
 from node.engine.memory import MemoryEngine
 from node.model import VolumeTask
+from node.model.volume_backups import LOCKED
 from node.plan.host.spec import render_spec
 from node.plan.leader.rounds import ClusterView
 from node.ports import EngineError, EngineVolume, MountingContainer
@@ -39,7 +39,7 @@ from node.runtime.processes import open_program
 from tests.fakes.planning import plan
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id, with_service
-from tests.node.capabilities.volumes.backups.test_restic import empty as empty
+from tests.node.capabilities.volumes.backups.test_restic import empty as empty, leave_lock
 from tests.node.capabilities.volumes.test_backup_sets import HOURLY, environment, with_provider, writing
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
@@ -344,6 +344,25 @@ async def test_a_backup_does_not_wait_for_housekeeping_that_another_lock_blocks(
         assert not (await site.does(uuid="by hand")).has_failed
         assert not (await site.ends(scheduled)).has_failed
     assert len(await whole_snapshots(site)) == 2
+
+
+async def test_schedule_goes_on_beside_the_lock_of_an_interrupted_backup(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.capabilities.volumes.backups.part.SCHEDULE_POLL_INTERVAL", 0.1)
+    replica = site.replica = FakeReplica(
+        settled(with_service(site.replica.state, "server", scale=1, **writing("data", **HOURLY)))
+    )
+    replica.now = max(row.created for row in replica.state.containers.values()) + 3_600_000
+    await leave_lock(site.restic)
+    async with site.daemon():
+        await until(lambda: any(row.message == LOCKED for row in replica.state.volume_tasks.values()))
+        (first,) = replica.state.volume_tasks
+        replica.now += 3_600_000
+        await until(
+            lambda: any(row.message == LOCKED and row.id > first for row in replica.state.volume_tasks.values())
+        )
+    assert len(await list_snapshots(site.restic, "data", trio.to_thread.run_sync)) == 2
 
 
 @pytest.mark.tier(4)
