@@ -20,6 +20,7 @@ from node.cli.progress import Transfer
 from node.cli.session import ApiSession, pass_session
 from node.cli.volume_names import find_movable_volume
 from node.cli.waiting import wait_for_services
+from node.model.volume_backups import LOCKED
 from node.sizes import render_size
 
 Json = dict[str, Any]
@@ -130,16 +131,34 @@ def run_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) ->
 
 
 def _wait_for_tasks(session: ApiSession, move: Json) -> None:
-    """Wait for the backups and restores of a move's volumes, during which the cluster would refuse the move."""
+    """Wait for the backups and restores of a move's volumes, during which the cluster would refuse the move.
+
+    Scheduled backups are canceled instead if their host waits for the repository's lock, which can take half an hour.
+    """
 
     def poll() -> PollResult[None]:
-        tasks = [row for row in session.list("task") if row["hostId"] == move["hostId"] and not row["finished"]]
-        tasks = [row for row in tasks if not set(row["volumeNames"]).isdisjoint(move["volumes"])]
-        lines = [f"{_volume_names(move)}: waits for the {row['operation']} {row['id']}" for row in tasks]
-        return PollResult(None, not tasks, lines)
+        hosts, lines = (move["hostId"], move["toHostId"]), []
+        tasks = [row for row in session.list("task") if row["hostId"] in hosts and not row["finished"]]
+        locked = {row["hostId"] for row in tasks if row["transitioningMessage"] == LOCKED}
+        for row in (row for row in tasks if not set(row["volumeNames"]).isdisjoint(move["volumes"])):
+            if row["hostId"] in locked and row["isScheduled"] and _cancel_task(session, row):
+                session.note(f"The scheduled backup {row['id']} is canceled, because the repository is locked.")
+                continue
+            why = f"; the repository is locked, see `node volume cancel {row['id']}`" if row["hostId"] in locked else ""
+            lines.append(f"{_volume_names(move)}: waits for the {row['operation']} {row['id']}{why}")
+        return PollResult(None, not lines, lines)
 
     advice = "the move has not begun; `node volume tasks` shows the task"
     follow(session, poll, "a backup or restore of these volumes", advice, default_timeout=math.inf)
+
+
+def _cancel_task(session: ApiSession, task: Json) -> bool:
+    """Cancel a volume task; return False if that fails, for example because the task has just ended."""
+    try:
+        session.act("task", task["id"], "cancel")
+    except CliError:
+        return False
+    return True
 
 
 def _follow(session: ApiSession, sizes: Mapping[str, int | None]) -> list[Json]:
