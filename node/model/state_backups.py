@@ -3,7 +3,12 @@
 Times are in epoch milliseconds.
 """
 
+from typing import Annotated
+
 import msgspec
+
+from node.model.features import Since
+from protocol.ids import NodeId
 
 
 class StateBackup(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -20,9 +25,20 @@ class StateBackup(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     """Scheduled attempts in a row that had a problem."""
 
 
+class GivenUpHost(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A host of the backup that a restore has not kept, and where its daemon listened for peers."""
+
+    node: NodeId
+    name: str
+    address: str
+    peer_port: int
+
+
 class Restore(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The latest restore of the cluster from a backup."""
 
     at: int
     is_paused: bool = False
     """Until an administrator resumes the cluster, no container is started, stopped, moved or removed."""
+    given_up: Annotated[tuple[GivenUpHost, ...], Since(5)] = ()
+    """The hosts that must be off before the cluster is resumed. Empty afterwards, and below feature level 5."""

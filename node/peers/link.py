@@ -270,6 +270,16 @@ class Link:
             return "other CA" if node in self.with_other_ca else "silent"
         return "refuses" if self.refusals.get(node) == REFUSAL.decode() else "answers"
 
+    async def probe(self, node: NodeId, where: tuple[str, int]) -> Contact:
+        """Return whether `node`, which need not be a member, runs at `where` (address and port).
+
+        Only the TLS handshake is made, so the result is never "refuses", and the node's state does not change.
+        """
+        if (channel := await self._connect_to(node, where)) is None:
+            return "other CA" if node in self.with_other_ca else "silent"
+        await channel.close()
+        return "answers"
+
     def unconnected(self) -> list[NodeId]:
         """Return the peers that this node is trying to reach but has no connection to."""
         return [node for node, peer in self._peers.items() if not peer.connected]

@@ -154,6 +154,20 @@ def test_old_host_counts_as_off_only_if_it_is_silent_and_said_to_be_off(light: L
     eventually(lambda: run_node(*resume, "--yes").code == 0, "h3 is off")
 
 
+def test_cluster_is_not_resumed_beside_a_given_up_host_that_has_come_back(light: LightCluster, tmp_path: Path) -> None:
+    old, (key, recipient), file = light.found(), make_key(tmp_path), tmp_path / "a.backup"
+    do(old, "backup", "create", str(file), "--recipient", recipient)
+    light.kill(old)
+    restore(light, new := light.host(), file, key)
+    light.start(old)
+    resume = ("backup", "resume", "--yes", "--without", "h1", "--socket", str(new.run / "api.sock"))
+    says(run_node(*resume), 1, f"h1 was given up, but a daemon runs at {old.address}")
+    assert new.ask("POST", "/v1/clusters/cluster?action=resume").status == 409
+    assert old.cluster()["alarms"] == []
+    light.kill(old)
+    says(run_node(*resume), 0)
+
+
 @pytest.mark.parametrize("has_moved", variants([False], [True]))
 def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     light: LightCluster, tmp_path: Path, has_moved: bool
@@ -185,7 +199,9 @@ def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     if not has_moved:
         eventually(lambda: "THE OLD CLUSTER" in run_node("problems", *resume[3:]).out, "the refusal is reported")
     says(run_node(*resume), 1, "not back: h1, h2")
-    if not has_moved:
+    if has_moved:
+        says(run_node(*resume, "--without", "h1"), 1, "not back: h2")
+    else:
         both = ("--without", "h1", "--without", "h2")
         says(run_node(*resume, *both), 1, "h1 is not back, although it runs: it belongs to the old", "not back: h1, h2")
     assert new.ask("POST", "/v1/clusters/cluster?action=resume").status == 409

@@ -78,7 +78,7 @@ async def _preview(call: Call, row: Cluster, data: Input) -> Any:
 
 
 def _resume(call: Call, row: Cluster, data: Input) -> Deferred:
-    """Resume a restored cluster, unless a kept host is neither back nor off."""
+    """Resume a restored cluster, unless an old host is neither back nor off."""
 
     async def command(access: Access) -> AnyCommand:
         plan = await call.node.restored.plan_resume(data.get("without") or ())

@@ -18,7 +18,7 @@ from node.commands import SealCaKey, ShareEnvironmentKey, SingleCommand, UpdateH
 from node.config import FEATURE_LEVEL, VERSION
 from node.membership.admission import seal_ca_key
 from node.membership.bootstrap import ClusterSettings, admit_founder, new_identity
-from node.model import Refused, Restore, State, host_of_node
+from node.model import GivenUpHost, Refused, Restore, State, host_of_node
 from node.model.sealing import seal_key_to
 from node.state.apply import apply
 from node.state.clock import next_time
@@ -116,7 +116,7 @@ def restore_cluster(
     if now < backup.header.created - MAX_CLOCK_BEHIND_MS:
         raise BackupError("by this machine's clock the backup is from the future: set the clock")
     at = next_time(backup.state.last_at, now)
-    state = _paused(backup.state, at)
+    state = _paused(backup.state, kept, at)
     ca_key = key_from_pem(backup.keys[CA]) if CA in backup.keys else new_key()
     if CA not in backup.keys:
         state = _with_new_ca(state, certificate_to_der(new_ca(state.cluster.id, ca_key, utc(now / 1000))))
@@ -135,9 +135,14 @@ def restore_cluster(
     return RestoredCluster(identity, state, first_snapshot(state, backup.term), backup.etcd)
 
 
-def _paused(state: State, at: int) -> State:
+def _paused(state: State, kept: Collection[NodeId], at: int) -> State:
     """Pause the cluster and abort operations in progress: repeating them would overwrite or delete newer data."""
-    cluster = replace(state.cluster, upgrade=None, restore=Restore(at=at, is_paused=True))
+    given_up = tuple(
+        GivenUpHost(node=host.node, name=host.name, address=host.address, peer_port=host.peer_port)
+        for host in state.hosts.values()
+        if host.removed is None and host.address and host.node not in kept and state.feature_level >= 5
+    )
+    cluster = replace(state.cluster, upgrade=None, restore=Restore(at=at, is_paused=True, given_up=given_up))
     ended = {
         id_: replace(row, finished=at, has_failed=True, message="its end is not in the restored state")
         for id_, row in state.volume_tasks.items()

@@ -5,7 +5,7 @@ candidate. It could then not respond, and would never get the log with the new k
 address directly, which is called an introduction.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Annotated, NamedTuple
@@ -14,7 +14,7 @@ import msgspec
 import trio
 
 from node.capabilities.state_backups.plan import HostSurvey, awaited_hosts, describe_resuming, old_cluster_alarms
-from node.model import Host, host_of_node
+from node.model import GivenUpHost, Host, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import (
     EMPTY,
@@ -45,7 +45,7 @@ MAX_INTRODUCED = 16
 """Most entries in `RestoredHosts.introduced`."""
 CONTACT_PROBLEMS: dict[Contact, str] = {
     "refuses": "it belongs to the old cluster",
-    "other CA": "the daemon at its address has another CA; turn it off, unless it has only missed a rotation",
+    "other CA": "the daemon at its address has another CA; stop it, or see `node host readmit` if it missed a rotation",
 }
 """Why a running host is not back, for the outcomes of a connection that allow no request."""
 
@@ -63,7 +63,7 @@ class ResumePlan(NamedTuple):
     effects: list[str]
     """What will happen to containers, a sentence each."""
     awaited: list[str]
-    """The names of the kept hosts that are neither back nor off."""
+    """The names of the kept hosts that are neither back nor off, and of the given-up hosts that run."""
 
 
 INTRODUCE = Rpc(
@@ -75,6 +75,11 @@ UNKNOWN_CONTAINERS = Rpc(Kind.UNKNOWN_CONTAINERS, TEXT, json_codec(list[str]), t
 
 The request is the generation of the caller's Raft group, in decimal. Release 0.4 sends none, and ignores it.
 """
+
+
+async def _probe_nothing(node: NodeId, where: tuple[str, int]) -> Contact:
+    await trio.lowlevel.checkpoint()
+    return "silent"
 
 
 @dataclass(slots=True, eq=False)
@@ -89,6 +94,8 @@ class RestoredHosts:
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
     contact: Callable[[NodeId], Contact] = lambda node: "silent"
     """Returns the outcome of the latest attempt to connect to a node."""
+    probe: Callable[[NodeId, tuple[str, int]], Awaitable[Contact]] = _probe_nothing
+    """Tries to connect to a node that is no longer a host, at the given address and port."""
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
     """The addresses of the nodes that most recently introduced themselves."""
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -164,7 +171,22 @@ class RestoredHosts:
         }
         survey = HostSurvey(unknown, unready)
         effects: list[str] = await self.offload(describe_resuming, state, survey)
-        return ResumePlan(effects, awaited_hosts(state, survey, declared_off))
+        running = await self._running_given_up(state)
+        effects += [f"{host.name} was given up, but a daemon runs at {host.address}: turn it off" for host in running]
+        return ResumePlan(effects, [*awaited_hosts(state, survey, declared_off), *(host.name for host in running)])
+
+    async def _running_given_up(self, state: State) -> list[GivenUpHost]:
+        """Return the given-up hosts that answer. They were silent at the restore, but may have come back since."""
+        hosts, running = state.cluster.restore.given_up if state.cluster.restore else (), set[NodeId]()
+
+        async def probe(host: GivenUpHost) -> None:
+            if await self.probe(host.node, (host.address, host.peer_port)) != "silent":
+                running.add(host.node)
+
+        async with trio.open_nursery() as nursery:
+            for host in hosts:
+                nursery.start_soon(probe, host)
+        return [host for host in hosts if host.node in running]
 
     async def _list_unknown(self, caller: PeerCaller, generation: str) -> list[str]:
         state = self.replica.state

@@ -41,5 +41,5 @@ def resume_cluster(txn: Txn, command: ResumeCluster) -> Done:
     """End the pause that follows a restore, during which the cluster touches no container."""
     if txn.cluster.restore is None or not txn.cluster.is_paused:
         raise RefusedError("Conflict", "the cluster is not paused")
-    txn.set_cluster(replace(txn.cluster, restore=replace(txn.cluster.restore, is_paused=False)))
+    txn.set_cluster(replace(txn.cluster, restore=replace(txn.cluster.restore, is_paused=False, given_up=())))
     return Done("cluster", 0)

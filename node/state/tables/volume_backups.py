@@ -147,6 +147,9 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     if dead.up or command.operation != "restore":
         way = "see `node volume move`; if it has only just died, try again in a moment"
         raise RefusedError("Conflict", f"{dead.name} is up, and has newer data than a backup: {way}")
+    if txn.feature_level >= 5 and txn.cluster.is_paused and not dead.is_placeholder:
+        advice = f"first run `node backup resume`, with `--without {dead.name}` if that host is off"
+        raise RefusedError("Conflict", f"no host is removed while the restored cluster is paused: {advice}")
     if host.state != "active":
         raise RefusedError("Conflict", f"{host.name} takes no containers: activate it, or choose another host")
     names = {each.name for each in command.volumes}

@@ -34,7 +34,7 @@ REASONS: dict[Condition, str] = {
     "old cluster": "it belongs to the old cluster",
     "old state": "it does not have the restored state",
     "other restore": "it does not have the restored state",
-    "other CA": "the daemon at its address has another CA; turn it off, unless it has only missed a rotation",
+    "other CA": "the daemon at its address has another CA; stop it, or see `node host readmit` if it missed a rotation",
     "Docker fails": "its Docker does not list the containers (the socket is gone)",
     "Docker hangs": "its Docker does not list the containers (no answer within 8 s)",
     "daemon hangs": "no answer within 11 s",

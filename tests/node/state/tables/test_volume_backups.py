@@ -23,7 +23,7 @@ from node.capabilities.volumes.plan.backups import (
     volumes_in,
     volumes_of_other_schedules,
 )
-from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State, TaskVolume
+from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, Restore, State, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
 from node.state.resources.volume_limits import AT_LIMIT, MAX_VOLUME_USES
@@ -87,6 +87,15 @@ def test_a_rescue_removes_the_dead_host_and_brings_its_service_to_the_restored_v
     report(replica, "done")
     assert replica.state.hosts[1].removed is not None
     assert [row.host_id for row in settled(replica.state).containers.values() if row.removed is None] == [3]
+
+
+def test_a_rescue_does_not_remove_a_kept_host_of_a_paused_cluster() -> None:
+    state = done(with_database().state, c.MarkHostDown(id=1, why=""))
+    replica = FakeReplica(replace(state, cluster=replace(state.cluster, restore=Restore(at=1, is_paused=True))))
+    with pytest.raises(RefusedError, match="--without h1"):
+        replica.apply(rescue())
+    replica.apply(c.ResumeCluster())
+    replica.apply(rescue())
 
 
 def test_a_rescue_records_all_users_of_a_volume() -> None:
