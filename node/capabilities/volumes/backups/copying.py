@@ -47,6 +47,8 @@ STEP_TIMEOUT = 3600.0
 """Time limit in seconds for the pre-backup command, for pruning, and for waiting on another host's lock."""
 STALL_TIMEOUT = 60.0
 """Seconds without progress after which paused or stopped containers go on, and the backup fails."""
+LOCK_PRESUMED = 30.0
+"""Seconds after the latest refusal for a lock from which restic is presumed to have got it, and to be working."""
 CONFIRM_RETRY = 2.0
 """Seconds between two attempts to have a backup confirmed while no leader answers."""
 MAX_QUIESCE_ATTEMPTS = 3
@@ -152,7 +154,9 @@ class VolumeTaskRun:
     It returns once the cluster has accepted it, which proves the task is not canceled.
     """
     progress: str = ""
-    """A description of the current step, for the caller to poll."""
+    """A description of the current step."""
+    _locked_until: float = -inf
+    """The time on trio's clock until which the current step counts as waiting for a lock."""
     _results: list[str] = field(default_factory=list)
     _earlier: _EarlierSnapshots = field(default_factory=_EarlierSnapshots)
     _in_other_schedules: set[str] = field(default_factory=set)
@@ -163,6 +167,11 @@ class VolumeTaskRun:
     """The scope of the latest wait for the repository's lock before a copy."""
     _housekeeping: trio.CancelScope = field(default_factory=trio.CancelScope)
     """The scope in which old snapshots are removed, after the backup is complete."""
+
+    @property
+    def status(self) -> str:
+        """The message for the task's row: `progress`, or LOCKED while restic keeps finding the repository locked."""
+        return LOCKED if trio.current_time() < self._locked_until else self.progress
 
     async def run(self) -> str:
         """Run the task and return a summary of what was done."""
@@ -182,16 +191,19 @@ class VolumeTaskRun:
         """
         if waiting.operation == "restore":
             self._lock_wait.cancel()
-        if waiting.operation == "restore" or self.progress == LOCKED:
+        if waiting.operation == "restore" or self.status == LOCKED:
             self._housekeeping.cancel()
 
     async def _run_with_lock(self, *words: str) -> bytes:
-        """Run a restic command, and show in `progress` if it has to wait for a lock."""
+        """Run a restic command, and show in `status` if it has to wait for a lock."""
 
         def show() -> None:
-            self.progress = LOCKED
+            self._locked_until = trio.current_time() + LOCK_PRESUMED
 
-        return await self.restic.run(*words, timeout=STEP_TIMEOUT, on_locked=show)
+        try:
+            return await self.restic.run(*words, timeout=STEP_TIMEOUT, on_locked=show)
+        finally:
+            self._locked_until = -inf
 
     async def _back_up(self) -> None:
         places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}

@@ -214,7 +214,7 @@ class VolumeBackups:
         """Create the next scheduled backup even while `copy` waits for a lock, so that its housekeeping gives way."""
         while True:
             await trio.sleep(SCHEDULE_POLL_INTERVAL)
-            if copy.progress == LOCKED and len(self._open_tasks(copy.task.host_id)) == 1:
+            if copy.status == LOCKED and len(self._open_tasks(copy.task.host_id)) == 1:
                 with suppress(Unavailable):
                     await self._follow_schedules(self.replica.state.hosts[copy.task.host_id])
 
@@ -228,6 +228,6 @@ class VolumeBackups:
             row = self.replica.state.volume_tasks.get(copy.task.id)
             if row is None or row.finished is not None or not self.is_current():
                 scope.cancel()
-            elif copy.progress not in (row.message, REPLACING):
+            elif copy.status not in (row.message, REPLACING):
                 with suppress(RefusedError, Unavailable):
-                    await self._report_progress(row, copy.progress)
+                    await self._report_progress(row, copy.status)

@@ -7,19 +7,20 @@ Each run has a time limit, and its output has a bound.
 import os
 import re
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
+from functools import partial
 from itertools import count
 from pathlib import Path
 from signal import SIGINT
-from typing import Annotated
 
 import msgspec
 import trio
 
 from node.capabilities.volumes.backups.locations import check_address, check_folder
+from node.capabilities.volumes.backups.locks import LockHolders, RepositoryLock, should_unlock
 from node.config import Folders
 from node.installation.container import on_host
 from node.model import SealedSecret, State
@@ -44,9 +45,9 @@ VERIFIED_PARTS = 50
 LOCK_RETRY = 5.0
 """Seconds between attempts while the repository is locked."""
 ATTEMPTS_PER_UNLOCK = 12
-"""Number of such attempts between two searches for expired locks."""
-LOCK_LIFETIME = timedelta(minutes=30)
-"""The age at which restic considers a lock expired. A running restic renews its lock every five minutes."""
+"""Number of such attempts between two searches for stale locks."""
+UNLOCK_TIMEOUT = 120.0
+"""Time limit in seconds for each command of such a search."""
 MISSING = "restic is not installed on this host: `apt-get install restic`"
 _NO_REPOSITORY_YET = ("unable to open config file", "bucket does not exist")
 """restic 0.18 tries a missing bucket again and again, so only its last words before the time limit say so."""
@@ -94,24 +95,6 @@ class WorkFolder:
     descriptor: int
 
 
-class RepositoryLock(msgspec.Struct, frozen=True):
-    """The output of `restic cat lock`: when the lock was last renewed, and on which machine."""
-
-    time: Annotated[datetime, msgspec.Meta(tz=True)]
-    hostname: str = ""
-
-
-def should_unlock(locks: Sequence[RepositoryLock], hostname: str, now: datetime) -> bool:
-    """Return whether `restic unlock` on the machine `hostname` would remove expired locks, and do nothing else.
-
-    Restic judges a younger lock with its own hostname by sending SIGHUP to the lock's process id. After a reboot, that
-    kills an unrelated process. If another machine has the same hostname, it removes the lock of a running backup, whose
-    data a prune then deletes.
-    """
-    current = [each for each in locks if now - each.time <= LOCK_LIFETIME]
-    return len(current) < len(locks) and all(each.hostname != hostname for each in current)
-
-
 @dataclass(frozen=True, slots=True)
 class Restic:
     """Runs restic commands on one repository."""
@@ -119,6 +102,8 @@ class Restic:
     location: str
     keys: RepositoryKeys = field(repr=False)
     cache: Path | None = None
+    holders: LockHolders | None = None
+    """Without this record, the locks of interrupted commands stay until they expire."""
 
     async def check(self, *, may_create: bool = False) -> None:
         """Raise ResticError unless the repository can be opened; with `may_create`, initialize a missing one."""
@@ -172,20 +157,20 @@ class Restic:
                         raise
                 on_locked()
                 if attempt % ATTEMPTS_PER_UNLOCK == 0:
-                    await self._remove_expired_locks()
+                    await self.remove_stale_locks()
                 await trio.sleep(LOCK_RETRY)
         reason = _reason(output.stderr[-MAX_ERRORS:]) or f"is {self.location} reachable, and not locked?"
         raise ResticError(f"restic has not finished in {timeout:.0f} s: {reason}")
 
-    async def _remove_expired_locks(self) -> None:
-        async def run(*words: str) -> bytes:
-            return await self._run_once(("--no-lock", "--quiet", *words), b"", None, ProgramOutput())
-
-        locks = []
+    async def remove_stale_locks(self) -> None:
+        """Remove the locks that have expired, or that this host's own processes have left; raises ResticError."""
+        run, locks = partial(self.run, "--no-lock", "--quiet", timeout=UNLOCK_TIMEOUT, waits_for_lock=False), []
         for lock_id in _LOCK_ID.findall((await run("list", "locks")).decode(errors="replace")):
             with suppress(ResticError, msgspec.DecodeError):  # It was released meanwhile, or `unlock` skips it too.
                 locks.append(msgspec.json.decode(await run("cat", "lock", lock_id), type=RepositoryLock))
-        if should_unlock(locks, socket.gethostname(), datetime.now(UTC)):
+        now = datetime.now(UTC)
+        ended = await trio.to_thread.run_sync(self.holders.ended, now) if self.holders else ()
+        if should_unlock(locks, socket.gethostname(), ended, now):
             await run("unlock")
 
     async def _run_once(
@@ -196,23 +181,28 @@ class Restic:
             argv = ["restic", *cache, *self._ssh_options(files), *words]
             path, kept = (cwd.path, (cwd.descriptor,)) if cwd else (None, ())
             inside = f"/proc/self/fd/{cwd.descriptor}" if cwd else None
+            holders = None if "--no-lock" in words else self.holders
             try:
-                # SIGINT lets restic remove its lock.
+                # SIGINT lets restic remove its lock, except in the first moment.
                 async with open_program(
                     argv, stop_signal=SIGINT, cwd=inside, pass_fds=kept, env=self._variables(path)
                 ) as process:
                     with suppress(OSError):  # The daemon's own score would have the kernel end containers first.
                         Path(f"/proc/{process.pid}/oom_score_adj").write_text("500")
+                    if holders:
+                        await trio.to_thread.run_sync(holders.add, process.pid)
                     await out.collect(process, stdin)
             except OSError as error:
                 is_missing = isinstance(error, FileNotFoundError) and error.filename == "restic"
                 raise ResticError(MISSING if is_missing else f"restic does not start: {error}") from None
+        is_locked = b"repository is already locked" in out.stderr
+        if holders and (process.returncode == 0 or is_locked):
+            await trio.to_thread.run_sync(holders.discard, process.pid)
         if out.is_too_long:
             raise ResticError(f"restic's answer has more than {out.max_bytes} bytes")
         if process.returncode != 0:
             reason = _reason(out.stderr[-MAX_ERRORS:]) or f"exit status {process.returncode}"
-            kind = RepositoryLockedError if b"repository is already locked" in out.stderr else ResticError
-            raise kind(f"restic: {reason}", process.returncode)
+            raise (RepositoryLockedError if is_locked else ResticError)(f"restic: {reason}", process.returncode)
         return bytes(out.stdout)
 
     def _variables(self, cwd: Path | None) -> dict[str, str]:
@@ -296,7 +286,7 @@ async def open_sealed_repository(
             text = open_bytes(open_key(seal_private, key), secret, repository_purpose(location))
             keys = msgspec.json.decode(text, type=RepositoryKeys)
             await _check_allowed(state, location, keys, own)
-            return Restic(location, keys, cache)
+            return Restic(location, keys, cache, LockHolders(own.data / "restic-processes"))
     raise ResticError("this host cannot read the password of the repository: only the hosts of its environment can")
 
 

@@ -5,13 +5,15 @@ import shutil
 import signal
 import subprocess
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
 
-from node.capabilities.volumes.backups import restic as restic_module
-from node.capabilities.volumes.backups.restic import RepositoryKeys, RepositoryLock, Restic, ResticError, should_unlock
+from node.capabilities.volumes.backups.locks import LockHolders, RepositoryLock, should_unlock
+from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic, ResticError
+from node.runtime.processes import open_program
 
 pytestmark = pytest.mark.tier(2)
 KEYS = RepositoryKeys(password="open sesame")
@@ -26,7 +28,7 @@ def empty(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def restic(empty: Path, tmp_path: Path) -> Restic:
-    return Restic(str(shutil.copytree(empty, tmp_path / "repository")), KEYS)
+    return Restic(str(shutil.copytree(empty, tmp_path / "repository")), KEYS, None, LockHolders(tmp_path / "holders"))
 
 
 async def test_what_goes_in_comes_out_within_a_bound(restic: Restic) -> None:
@@ -66,54 +68,65 @@ async def test_a_server_that_never_answers_leaves_no_process() -> None:
     ("locks", "expected"),
     [
         ([], False),
-        ([("here", 29)], False),
-        ([("other", 29)], False),
-        ([("here", 31)], True),
-        ([("other", 31), ("other", 1)], True),
-        ([("other", 31), ("here", 1)], False),
+        ([("here", 29, 1)], False),
+        ([("here", 29, 7)], True),
+        ([("here", 29, 7), ("here", 1, 1)], False),
+        ([("other", 29, 7)], False),
+        ([("here", 31, 1)], True),
+        ([("other", 31, 1), ("other", 1, 1)], True),
+        ([("other", 31, 1), ("here", 1, 1)], False),
     ],
 )
-def test_locks_are_judged_only_by_their_age(locks: list[tuple[str, int]], expected: bool) -> None:
+def test_restic_tests_no_process_but_our_own_ended_ones(locks: list[tuple[str, int, int]], expected: bool) -> None:
     now = datetime(2027, 1, 1, tzinfo=UTC)
-    found = [RepositoryLock(now - timedelta(minutes=age), hostname) for hostname, age in locks]
-    assert should_unlock(found, "here", now) == expected
+    found = [RepositoryLock(now - timedelta(minutes=age), hostname, pid) for hostname, age, pid in locks]
+    assert should_unlock(found, "here", {7}, now) == expected
 
 
-async def leave_lock(restic: Restic) -> list[Path]:
-    """Kill a backup that holds its lock, and return the lock's file."""
+def test_recorded_process_id_counts_only_while_it_is_free_and_recent(tmp_path: Path) -> None:
+    holders, now, free = LockHolders(tmp_path / "holders"), datetime.now(UTC), 2**22 + 1
+    assert holders.ended(now) == set()
+    holders.add(os.getpid())
+    holders.add(free)
+    assert holders.ended(now) == {free}
+    assert (holders.ended(now + timedelta(days=3)), list(holders.folder.iterdir())) == (set(), [])
+
+
+async def wait_for_lock(restic: Restic) -> Path:
+    with trio.fail_after(60):
+        while not (locks := list(Path(restic.location).glob("locks/" + "[0-9a-f]" * 64))):
+            await trio.sleep(0.01)
+    return locks[0]
+
+
+async def leave_lock(restic: Restic) -> Path:
+    """Kill a backup that Corral has not started while it holds its lock, and return the lock's file."""
     words = ["restic", "--no-cache", "-r", restic.location, "backup", "--stdin"]
-    env = {**os.environ, "RESTIC_PASSWORD": KEYS.password}
-    with subprocess.Popen(words, env=env, stdin=subprocess.PIPE, start_new_session=True) as process:
-        try:
-            with trio.fail_after(60):
-                while not (locks := list(Path(restic.location).glob("locks/" + "[0-9a-f]" * 64))):
-                    await trio.sleep(0.02)
-        finally:
-            os.killpg(process.pid, signal.SIGKILL)
-    return locks
+    async with open_program(words, env={**os.environ, "RESTIC_PASSWORD": KEYS.password}):
+        return await wait_for_lock(restic)
 
 
-async def test_recent_lock_stays_although_this_machine_has_no_process_with_its_id(
+async def test_lock_of_an_unknown_process_stays_until_it_expires(
     restic: Restic, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That is also how the running backup of another machine with the same hostname looks."""
-    monkeypatch.setattr(restic_module, "LOCK_RETRY", 0.0)
-    (lock,) = await leave_lock(restic)
-    attempts = list[None]()
-    with trio.CancelScope() as scope:
-
-        def count() -> None:
-            attempts.append(None)
-            if len(attempts) == 2:
-                scope.cancel()
-
-        await restic.run("prune", timeout=60, on_locked=count)
-    assert (scope.cancelled_caught, lock.exists()) == (True, True)
-
-
-async def test_expired_lock_is_removed(restic: Restic, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(restic_module, "LOCK_RETRY", 0.0)
-    monkeypatch.setattr(restic_module, "LOCK_LIFETIME", timedelta(0))  # Restic then agrees, as the process is gone.
-    (lock,) = await leave_lock(restic)
-    await restic.run("prune", timeout=60)
+    """The running backup of another machine with the same hostname looks the same."""
+    lock = await leave_lock(restic)
+    await restic.remove_stale_locks()
+    assert lock.exists()
+    monkeypatch.setattr("node.capabilities.volumes.backups.locks.LOCK_LIFETIME", timedelta(0))
+    await restic.remove_stale_locks()
     assert not lock.exists()
+
+
+async def test_lock_of_our_own_killed_process_does_not_delay_the_next_command(restic: Restic) -> None:
+    assert restic.holders is not None
+    os.mkfifo(fifo := restic.holders.folder.with_name("password"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(partial(restic.run, "key", "passwd", "--new-password-file", str(fifo), timeout=60))
+        lock = await wait_for_lock(restic)
+        (record,) = restic.holders.folder.iterdir()
+        nursery.cancel_scope.cancel()
+        os.kill(int(record.name), signal.SIGKILL)
+    assert lock.exists()
+    await restic.run("prune", timeout=60)
+    assert list(restic.holders.folder.iterdir()) == [record]
