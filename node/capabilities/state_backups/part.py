@@ -34,7 +34,7 @@ from node.capabilities.state_backups.plan import (
     read_schedule,
     surplus_files,
 )
-from node.capabilities.volumes.backups.restic import Restic, ResticError, open_repository
+from node.capabilities.volumes.backups.restic import RepositoryLockedError, Restic, ResticError, open_repository
 from node.commands import RecordBackup
 from node.config import VERSION, Folders
 from node.installation.container import on_host
@@ -232,4 +232,7 @@ async def _store_in_repository(
     printed = await run("snapshots", "--json", "--tag=corral-state", "--tag=corral-incomplete")
     ids = {tag: each.id for each in msgspec.json.decode(printed, type=list[_StateSnapshot]) for tag in each.tags}
     if surplus := surplus_files(ids, header.cluster, schedule.keep, name):
-        await run("forget", "--quiet", "--prune", "--", *(ids[each] for each in surplus))
+        try:
+            await run("forget", "--quiet", "--prune", "--", *(ids[each] for each in surplus), waits_for_lock=False)
+        except RepositoryLockedError:  # The backup is stored, and the next one prunes.
+            await restic.remove_stale_locks()
