@@ -148,7 +148,7 @@ def test_old_host_counts_as_off_only_if_it_is_silent_and_said_to_be_off(light: L
     light.start(third, wait=False)
     resume = ("backup", "resume", "--without", "h3", "--socket", str(new.run / "api.sock"))
     eventually(lambda: "has another CA" in run_node(*resume, "--dry-run").out, "h3 runs again")
-    says(run_node(*resume, "--yes"), 1, "not back: h3")
+    says(run_node(*resume, "--yes"), 1, "nor off: h3")
     says(run_node("host", "rm", "h3", "--force", "--yes", *resume[4:]), 1, "while the restored cluster is paused")
     light.kill(third)
     eventually(lambda: run_node(*resume, "--yes").code == 0, "h3 is off")
@@ -161,7 +161,7 @@ def test_cluster_is_not_resumed_beside_a_given_up_host_that_has_come_back(light:
     restore(light, new := light.host(), file, key)
     light.start(old)
     resume = ("backup", "resume", "--yes", "--without", "h1", "--socket", str(new.run / "api.sock"))
-    says(run_node(*resume), 1, f"h1 was given up, but a daemon runs at {old.address}")
+    says(run_node(*resume), 1, f"h1 was given up, but runs at {old.address}")
     assert new.ask("POST", "/v1/clusters/cluster?action=resume").status == 409
     assert old.cluster()["alarms"] == []
     light.kill(old)
@@ -182,7 +182,7 @@ def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     assert f"h1 at {old[0].address} does not answer, and is awaited" in shown
     restore(light, new, file, key, *keep)
     resume = ("backup", "resume", "--yes", "--socket", str(new.run / "api.sock"))
-    says(run_node(*resume), 1, "not back: h1, h2", "--without")
+    says(run_node(*resume), 1, "nor off: h1, h2", "--without")
 
     def start(node: LightNode, peer: LightNode) -> None:
         address = ("--advertise", node.address, "--peer", f"{peer.address}:{peer.peer_port}")
@@ -198,12 +198,12 @@ def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     light.start(new)
     if not has_moved:
         eventually(lambda: "THE OLD CLUSTER" in run_node("problems", *resume[3:]).out, "the refusal is reported")
-    says(run_node(*resume), 1, "not back: h1, h2")
+    says(run_node(*resume), 1, "nor off: h1, h2")
     if has_moved:
-        says(run_node(*resume, "--without", "h1"), 1, "not back: h2")
+        says(run_node(*resume, "--without", "h1"), 1, "nor off: h2")
     else:
         both = ("--without", "h1", "--without", "h2")
-        says(run_node(*resume, *both), 1, "h1 is not back, although it runs: it belongs to the old", "not back: h1, h2")
+        says(run_node(*resume, *both), 1, "h1 is not back, although it runs: it belongs to the old", "nor off: h1, h2")
     assert new.ask("POST", "/v1/clusters/cluster?action=resume").status == 409
     assert new.cluster()["paused"]
 

@@ -83,9 +83,9 @@ def _resume(call: Call, row: Cluster, data: Input) -> Deferred:
     async def command(access: Access) -> AnyCommand:
         plan = await call.node.restored.plan_resume(data.get("without") or ())
         if plan.awaited:
-            why = f"these hosts are not back, and may still run the old cluster: {', '.join(plan.awaited)}"
+            why = f"these hosts are neither back nor off, and may run the old cluster: {', '.join(plan.awaited)}"
             raise ApiError(
-                "Conflict", f"{why}; bring them back, or turn them off and name them in `without`", field="without"
+                "Conflict", f"{why}; `planresume` says why, and `without` names hosts that are off", field="without"
             )
         return ResumeCluster()
 

@@ -171,22 +171,29 @@ class RestoredHosts:
         }
         survey = HostSurvey(unknown, unready)
         effects: list[str] = await self.offload(describe_resuming, state, survey)
-        running = await self._running_given_up(state)
-        effects += [f"{host.name} was given up, but a daemon runs at {host.address}: turn it off" for host in running]
+        running = await self._running_given_up(state, declared_off)
+        effects += running.values()
         return ResumePlan(effects, [*awaited_hosts(state, survey, declared_off), *(host.name for host in running)])
 
-    async def _running_given_up(self, state: State) -> list[GivenUpHost]:
-        """Return the given-up hosts that answer. They were silent at the restore, but may have come back since."""
-        hosts, running = state.cluster.restore.given_up if state.cluster.restore else (), set[NodeId]()
+    async def _running_given_up(self, state: State, declared_off: Collection[str]) -> dict[GivenUpHost, str]:
+        """Return the given-up hosts that seem to have come back since the restore, each with advice.
+
+        A daemon with another CA may belong to an unrelated cluster, so there the operator's word counts.
+        """
+        hosts, running = state.cluster.restore.given_up if state.cluster.restore else (), dict[GivenUpHost, str]()
 
         async def probe(host: GivenUpHost) -> None:
-            if await self.probe(host.node, (host.address, host.peer_port)) != "silent":
-                running.add(host.node)
+            contact = await self.probe(host.node, (host.address, host.peer_port))
+            if contact == "answers":
+                running[host] = f"{host.name} was given up, but runs at {host.address}: turn it off"
+            elif contact == "other CA" and host.name not in declared_off:
+                advice = f"turn it off, or add `--without {host.name}` if it belongs to an unrelated cluster"
+                running[host] = f"{host.name} was given up, but a daemon runs at {host.address}: {advice}"
 
         async with trio.open_nursery() as nursery:
             for host in hosts:
                 nursery.start_soon(probe, host)
-        return [host for host in hosts if host.node in running]
+        return {host: running[host] for host in hosts if host in running}
 
     async def _list_unknown(self, caller: PeerCaller, generation: str) -> list[str]:
         state = self.replica.state

@@ -262,10 +262,10 @@ def resume(session: ApiSession, without: tuple[str, ...], dry_run: bool, yes: bo
         session.note(text)
         if awaited:
             raise CliError(
-                f"the cluster stays paused, as these hosts are not back: {clean(', '.join(awaited))}",
+                f"the cluster stays paused, as these hosts are neither back nor off: {clean(', '.join(awaited))}",
                 "if they run without it, they may form the old cluster, and both would run the same services",
-                "fix what is said above and in `node problems`; start stopped daemons one at a time, with `node start"
-                " --detach --peer ADDRESS` and this host's address; name hosts that are turned off with --without",
+                "fix what is said above and in `node problems`; start the daemons of kept hosts one at a time, with"
+                " `node start --detach --peer ADDRESS` and this host's address; name those that are off with --without",
             )
         session.confirm("Resume the cluster?", yes=yes)
         session.client.post(f"{CLUSTER}?action=resume", body)

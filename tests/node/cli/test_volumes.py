@@ -165,15 +165,16 @@ def test_move_waits_for_a_backup_of_its_volumes(db: Typed, served: Served) -> No
     assert "waits for its turn" in db("volume", "move", "data", "h2", "--yes", "--wait-timeout", "1").err
 
 
+@pytest.mark.parametrize("host_id", [1, 2], ids=["source", "target"])
 @pytest.mark.parametrize("is_scheduled", [True, False])
 def test_move_cancels_a_backup_that_waits_for_a_lock_unless_a_user_asked_for_it(
-    db: Typed, served: Served, is_scheduled: bool
+    db: Typed, served: Served, is_scheduled: bool, host_id: int
 ) -> None:
     give_key(replica := served.replica)
     assert db("volume", "repository", "set", "/backups", "--yes").code == 0
     assert db("volume", "backup", "data", "--no-wait").code == 0
     task = replace(replica.state.volume_tasks[1], started=1, message=LOCKED, keep={"last": 1} if is_scheduled else {})
-    replica.restore(replace(replica.state, volume_tasks={1: task}))
+    replica.restore(replace(replica.state, volume_tasks={1: replace(task, host_id=host_id)}))
     said = db("volume", "move", "data", "h2", "--yes", "--wait-timeout", "1").err
     assert ("1vt1 is canceled" if is_scheduled else "is locked, see `node volume cancel 1vt1`") in said
     assert len(db("volume", "moves", "--json").json) == is_scheduled

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.engine.memory import MemoryEngine
-from node.model import ClusterRecovery, State
+from node.model import ClusterRecovery, GivenUpHost, Restore, State
 from node.peers.rpc import Contact, LinkDownError, PeerCaller
 from node.ports import EngineContainer, EngineError
 from protocol.ids import NodeId
@@ -85,3 +85,21 @@ async def test_kept_host_is_awaited_unless_it_is_back_or_off(
     assert plan.awaited == ([] if may_resume else ["h2"])
     if condition in REASONS:
         assert plan.effects == [f"h2 is not back, although it runs: {REASONS[condition]}"]
+
+
+@pytest.mark.parametrize("is_declared_off", [False, True])
+@pytest.mark.parametrize("contact", ["silent", "other CA", "answers"])
+async def test_given_up_host_that_runs_again_is_awaited(
+    autojump_clock: MockClock, contact: Contact, is_declared_off: bool
+) -> None:
+    async def probe(node: NodeId, where: tuple[str, int]) -> Contact:
+        await trio.sleep(1)
+        return contact if (node, where) == (node_id(3), ("192.0.2.3", 1)) else "silent"
+
+    first, state = SecondHost("back").first, restored_state(2)
+    old = GivenUpHost(node=node_id(3), name="h3", address="192.0.2.3", peer_port=1)
+    cluster = replace(state.cluster, restore=Restore(at=START, is_paused=True, given_up=(old,)))
+    first.replica, first.probe = FakeReplica(replace(state, cluster=cluster)), probe
+    plan = await first.plan_resume(["h3"] if is_declared_off else [])
+    may_resume = contact == "silent" or (contact == "other CA" and is_declared_off)
+    assert plan.awaited == ([] if may_resume else ["h3"])
