@@ -1,5 +1,7 @@
 """Passwords: the costs of their hashes, equal work for existing and other accounts, and at most two at once."""
 
+import threading
+
 import pytest
 import trio
 import trio.testing
@@ -58,7 +60,13 @@ async def test_strangers_who_wait_keep_no_known_client_out(monkeypatch: pytest.M
     """They fill their own lane; a known client is still served."""
     monkeypatch.setattr(passwords, "MAX_WAITING", 8)
     checker, ended = Passwords(), list[str]()
-    stored = await checker.hash("right")
+    stored, verify, may_finish = await checker.hash("right"), passwords._verify, threading.Event()
+
+    def verify_guesses_last(stored: str, password: str) -> Verdict:
+        assert password == "right" or may_finish.wait(60), "the known client has waited for the strangers"
+        return verify(stored, password)
+
+    monkeypatch.setattr(passwords, "_verify", verify_guesses_last)
 
     async def guess(number: int) -> None:
         try:
@@ -72,6 +80,7 @@ async def test_strangers_who_wait_keep_no_known_client_out(monkeypatch: pytest.M
             nursery.start_soon(guess, number)
         await trio.testing.wait_all_tasks_blocked()
         assert await checker.verify(stored, "right", "known") == Verdict(True)
-        assert ended.count("compared") < 8
+        assert ended == ["refused"] * 12
+        may_finish.set()
         assert await checker.hash("new")
     assert (ended.count("compared"), ended.count("refused")) == (8, 12)
