@@ -39,6 +39,6 @@ class DataParts:
         self.backups = StateBackups(base.identity, consensus, link, *outside, folders)
         """Makes backups of the cluster state."""
         self.restored = RestoredHosts(
-            me, consensus, adapters.engine, link, adapters.offload, base.gossip.join, link.contact, link.probe
+            me, consensus, adapters.engine, link, adapters.offload, link.probe, base.gossip.join, link.contact
         )
         """After a restore of the state, tells hosts the leader's address and lists their unknown containers."""

@@ -122,7 +122,7 @@ from tests.fakes.replica import FakeReplica
 from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack
 from tests.node.api.audit.test_writer import entry, rows
-from tests.node.api.client import context_of
+from tests.node.api.client import context_of, find_silent
 from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
 from tests.node.api.test_data_rules import stopped
@@ -617,7 +617,9 @@ async def host_of_a_backup_learns_where_its_leader_is(folder: Path) -> None:
             fault.strike()
             return await other.part.handlers[kind](PeerCaller(me, "192.0.2.9"), payload)
 
-    leader, other = (RestoredHosts(me, FakeReplica(state), MemoryEngine(now_ms), Direct(), run_here) for _ in "ab")
+    leader, other = (
+        RestoredHosts(me, FakeReplica(state), MemoryEngine(now_ms), Direct(), run_here, find_silent) for _ in "ab"
+    )
     fault.is_armed = True
     async with supervised("restored hosts", leader.run):
         await until(lambda: other.introduced == {me: ("192.0.2.1", 8090)})

@@ -77,11 +77,6 @@ The request is the generation of the caller's Raft group, in decimal. Release 0.
 """
 
 
-async def _probe_nothing(node: NodeId, where: tuple[str, int]) -> Contact:
-    await trio.lowlevel.checkpoint()
-    return "silent"
-
-
 @dataclass(slots=True, eq=False)
 class RestoredHosts:
     """Sends and serves the INTRODUCE and UNKNOWN_CONTAINERS requests."""
@@ -91,11 +86,11 @@ class RestoredHosts:
     engine: Engine
     link: PeerClient
     offload: Offload
+    probe: Callable[[NodeId, tuple[str, int]], Awaitable[Contact]]
+    """Tries to connect to a node that is no longer a host, at the given address and port."""
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
     contact: Callable[[NodeId], Contact] = lambda node: "silent"
     """Returns the outcome of the latest attempt to connect to a node."""
-    probe: Callable[[NodeId, tuple[str, int]], Awaitable[Contact]] = _probe_nothing
-    """Tries to connect to a node that is no longer a host, at the given address and port."""
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
     """The addresses of the nodes that most recently introduced themselves."""
     wakeup: Wakeup = field(default_factory=Wakeup)

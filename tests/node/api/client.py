@@ -33,6 +33,7 @@ from node.capabilities.volumes.inventory import VolumeInventory
 from node.engine.memory import MemoryEngine
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, Host, RefusedError
+from node.peers.rpc import Contact
 from node.ports import Offload, OrchestratorError, UsageCounters
 from protocol.ids import NodeId
 from protocol.seal import Keyring
@@ -151,6 +152,12 @@ async def _is_port_closed(row: object, port: int) -> bool | None:
     return None if port == SILENT_PORT else port == CLOSED_PORT
 
 
+async def find_silent(node: NodeId, where: tuple[str, int]) -> Contact:
+    """Probe an address at which nothing runs."""
+    await trio.lowlevel.checkpoint()
+    return "silent"
+
+
 class IdleBalancers:
     """Stands in for the HAProxy of all hosts: it has no traffic, and loads each configuration at once."""
 
@@ -186,7 +193,7 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "operations": QuietOperations(),
         "orchestrator": NoOrchestrator(),
         "repositories": FixedRepository(),
-        "restored": RestoredHosts(me, replica, engine, link, run_here),
+        "restored": RestoredHosts(me, replica, engine, link, run_here, find_silent),
         "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
         "usages": HostUsageCache(Machine(), link, replica.now_ms),
         "volumes": VolumeInventory(replica, engine, EmptyHostsLink(NO_NODE)),

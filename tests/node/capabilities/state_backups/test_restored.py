@@ -17,6 +17,7 @@ from protocol.messages import Kind
 from tests.fakes.consensus import run_here
 from tests.fakes.replica import START, FakeReplica
 from tests.fakes.states import grown, node_id
+from tests.node.api.client import find_silent
 from tests.node.capabilities.state_backups.test_restore import after_restore
 
 Condition = Literal[
@@ -56,9 +57,11 @@ class SecondHost(MemoryEngine):
         self.condition = condition
         restored = restored_state(2)
         own = {"old state": grown(2), "other restore": restored_state(1)}.get(condition, restored)
-        self.first = RestoredHosts(node_id(1), FakeReplica(restored), MemoryEngine(lambda: START), self, run_here)
+        self.first = RestoredHosts(
+            node_id(1), FakeReplica(restored), MemoryEngine(lambda: START), self, run_here, find_silent
+        )
         self.first.contact = lambda node: CONTACTS.get(condition, "answers")
-        self.second = RestoredHosts(node_id(2), FakeReplica(own), self, self, run_here)
+        self.second = RestoredHosts(node_id(2), FakeReplica(own), self, self, run_here, find_silent)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         if self.condition == "Docker fails":
