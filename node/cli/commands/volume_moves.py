@@ -7,10 +7,12 @@ A move is the API's JSON object for a group of volumes that go to another host t
 
 import math
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from typing import Any
 
 import click
 
+from node.cli.client import ApiFailure
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
@@ -153,10 +155,12 @@ def _wait_for_tasks(session: ApiSession, move: Json) -> None:
 
 
 def _cancel_task(session: ApiSession, task: Json) -> bool:
-    """Cancel a volume task; return False if that fails, for example because the task has just ended."""
+    """Cancel a volume task; return False if it has just ended."""
     try:
         session.act("task", task["id"], "cancel")
-    except CliError:
+    except ApiFailure as failure:
+        if failure.status != HTTPStatus.CONFLICT:
+            raise
         return False
     return True
 
