@@ -3,9 +3,11 @@
 import json
 from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
 
 import pytest
 
+from node.capabilities.volumes.backups.locks import LockHolders
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib.systemd import SystemdHost
 from tests.e2e.traces import LOOK
@@ -15,6 +17,7 @@ from tests.labs import own_lab
 pytestmark = pytest.mark.tier(4)
 
 FILES = "find /opt /usr/local/bin /etc/systemd/system /run/corral /var/lib/corral -mindepth 1 -not -name '*.wants'"
+PASSWORD = "open-sesame-for-restic"
 HELPERS = "pgrep -f 'dns[.]server|^wireguard[-]go'"
 INSIDE = "docker exec r-near sh -c 'cat /run/secrets/word && printf 1234 >/data/file && ping -c 1 -w 20 far'"
 INSTALL = """
@@ -40,6 +43,14 @@ def wait_active(host: SystemdHost) -> None:
     eventually(lambda: shown(host, "StatusText") == "this host is active", "the service says that it is active")
 
 
+def leave_exclusive_lock(host: SystemdHost, repository: Path) -> None:
+    """Leave a lock as a killed restic of the daemon does. To remove it, the daemon must be allowed to use seccomp."""
+    restic = f"RESTIC_PASSWORD={PASSWORD} restic --no-cache -r {repository} key passwd --new-password-file /run/fifo"
+    records = LockHolders.of_repository(Path("/var/lib/corral"), str(repository)).folder
+    host.run(f"mkfifo /run/fifo; {restic} & exec 3>/run/fifo; kill -9 $!; wait; mkdir -p {records}; touch {records}/$!")
+    assert host.run(f"ls {repository}/locks").stdout
+
+
 def restore_special_files(host: SystemdHost) -> None:
     """Each kind of file that a container can make comes back from a live backup."""
     inside = "cd $(docker volume inspect -f '{{.Mountpoint}}' kept)"
@@ -47,7 +58,9 @@ def restore_special_files(host: SystemdHost) -> None:
     capable = "import os; os.setxattr('ping', 'security.capability', bytes.fromhex('010000020020') + bytes(14))"
     host.run(f'{inside}; touch ping set; chown 3:4 set; chmod 6755 set; mknod disk b 8 0; python3 -c "{capable}"')
     before, folder = host.run(look).stdout, host.lab.log_path("h1").parent / "backups"
-    host.run(f"corral volume repository set {folder} && corral volume backup kept && {inside} && rm ping set disk")
+    host.run(f"echo {PASSWORD} | corral volume repository set {folder} --password-file -")
+    leave_exclusive_lock(host, folder)
+    host.run(f"corral volume backup kept && {inside} && rm ping set disk")
     kept = host.run("corral volume restore kept --yes").stdout.split()[-1]
     assert host.run(look).stdout == before
     host.run(f"docker volume rm {kept}")

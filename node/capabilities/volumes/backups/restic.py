@@ -4,14 +4,13 @@ There is no shell.  Secrets reach it in its environment and in files in memory, 
 Each run has a time limit, and its output has a bound.
 """
 
+import logging
 import os
 import re
-import socket
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import partial
 from itertools import count
 from pathlib import Path
 from signal import SIGINT
@@ -20,7 +19,7 @@ import msgspec
 import trio
 
 from node.capabilities.volumes.backups.locations import check_address, check_folder
-from node.capabilities.volumes.backups.locks import LockHolders, RepositoryLock, should_unlock
+from node.capabilities.volumes.backups.locks import LockHolders, unlock_wrapper
 from node.config import Folders
 from node.installation.container import on_host
 from node.model import SealedSecret, State
@@ -31,6 +30,8 @@ from node.runtime.processes import ProgramOutput, open_program
 from node.state.confinement import is_accepted
 from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
 from protocol.errors import AuthenticityError
+
+log = logging.getLogger("corral.backups")
 
 MAX_OUTPUT = 16 * 1024 * 1024
 """Default limit for restic's standard output, in bytes."""
@@ -47,12 +48,11 @@ LOCK_RETRY = 5.0
 ATTEMPTS_PER_UNLOCK = 12
 """Number of such attempts between two searches for stale locks."""
 UNLOCK_TIMEOUT = 120.0
-"""Time limit in seconds for each command of such a search."""
+"""Time limit in seconds for such a search."""
 MISSING = "restic is not installed on this host: `apt-get install restic`"
 _NO_REPOSITORY_YET = ("unable to open config file", "bucket does not exist")
 """restic 0.18 tries a missing bucket again and again, so only its last words before the time limit say so."""
 _RETRY_PREFIX = re.compile(r"^.* returned error, retrying after \S+: ")
-_LOCK_ID = re.compile(r"^[0-9a-f]{64}$", re.MULTILINE)
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY")
 
 
@@ -104,6 +104,8 @@ class Restic:
     cache: Path | None = None
     holders: LockHolders | None = None
     """Without this record, the locks of interrupted commands stay until they expire."""
+    wrapper: tuple[str, ...] = ()
+    """A command prefix that starts restic."""
 
     async def check(self, *, may_create: bool = False) -> None:
         """Raise ResticError unless the repository can be opened; with `may_create`, initialize a missing one."""
@@ -163,22 +165,26 @@ class Restic:
         raise ResticError(f"restic has not finished in {timeout:.0f} s: {reason}")
 
     async def remove_stale_locks(self) -> None:
-        """Remove the locks that have expired, or that this host's own processes have left; raises ResticError."""
-        run, locks = partial(self.run, "--no-lock", "--quiet", timeout=UNLOCK_TIMEOUT, waits_for_lock=False), []
-        for lock_id in _LOCK_ID.findall((await run("list", "locks")).decode(errors="replace")):
-            with suppress(ResticError, msgspec.DecodeError):  # It was released meanwhile, or `unlock` skips it too.
-                locks.append(msgspec.json.decode(await run("cat", "lock", lock_id), type=RepositoryLock))
-        now = datetime.now(UTC)
-        ended = await trio.to_thread.run_sync(self.holders.ended, now) if self.holders else ()
-        if should_unlock(locks, socket.gethostname(), ended, now):
-            await run("unlock")
+        """Remove the locks that have expired, or that this host's own processes have left.
+
+        A failure is only logged, since the lock may be a live one that its holder will release.
+        """
+        ended = await trio.to_thread.run_sync(self.holders.ended, datetime.now(UTC)) if self.holders else []
+        filtered = replace(self, holders=None, wrapper=unlock_wrapper(ended))
+        try:
+            await filtered.run("unlock", timeout=UNLOCK_TIMEOUT, waits_for_lock=False)
+        except ResticError as error:
+            log.warning("cannot remove stale locks from %s: %s", self.location, error)
+            return
+        if self.holders:
+            await trio.to_thread.run_sync(self.holders.discard, *ended)
 
     async def _run_once(
         self, words: tuple[str, ...], stdin: bytes, cwd: WorkFolder | None, out: ProgramOutput
     ) -> bytes:
         with ExitStack() as files:
             cache = ("--no-cache",) if self.cache is None else ("--cache-dir", str(self.cache), "--cleanup-cache")
-            argv = ["restic", *cache, *self._ssh_options(files), *words]
+            argv = [*self.wrapper, "restic", *cache, *self._ssh_options(files), *words]
             path, kept = (cwd.path, (cwd.descriptor,)) if cwd else (None, ())
             inside = f"/proc/self/fd/{cwd.descriptor}" if cwd else None
             holders = None if "--no-lock" in words else self.holders
@@ -286,7 +292,7 @@ async def open_sealed_repository(
             text = open_bytes(open_key(seal_private, key), secret, repository_purpose(location))
             keys = msgspec.json.decode(text, type=RepositoryKeys)
             await _check_allowed(state, location, keys, own)
-            return Restic(location, keys, cache, LockHolders(own.data / "restic-processes"))
+            return Restic(location, keys, cache, LockHolders.of_repository(own.data, location))
     raise ResticError("this host cannot read the password of the repository: only the hosts of its environment can")
 
 

@@ -12,7 +12,12 @@ from tests.node.capabilities.volumes.backups.test_restic import empty as empty, 
 pytestmark = pytest.mark.tier(2)
 
 
-async def test_backup_succeeds_although_a_lock_postpones_pruning(restic: Restic) -> None:
+@pytest.mark.parametrize("can_unlock", [True, False])
+async def test_backup_succeeds_although_a_lock_postpones_pruning(
+    restic: Restic, monkeypatch: pytest.MonkeyPatch, can_unlock: bool
+) -> None:
+    if not can_unlock:
+        monkeypatch.setattr("node.capabilities.volumes.backups.restic.UNLOCK_TIMEOUT", 0.001)
     schedule = StateSchedule("restic:1a5", "", every_ms=1000, keep=1)
 
     async def back_up(at: int) -> int:

@@ -1,22 +1,31 @@
 """Real restic on a folder: what it is told, what it answers, and that it ends."""
 
+import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
+from base64 import b64decode
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
 import trio
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.poly1305 import Poly1305
 
-from node.capabilities.volumes.backups.locks import LockHolders, RepositoryLock, should_unlock
+from node.capabilities.volumes.backups.locks import LockHolders, unlock_wrapper
 from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic, ResticError
 from node.runtime.processes import open_program
 
 pytestmark = pytest.mark.tier(2)
 KEYS = RepositoryKeys(password="open sesame")
+FREE_PID = 2**22 + 1
+"""Higher than any process id of Linux."""
 
 
 @pytest.fixture(scope="module")
@@ -64,32 +73,14 @@ async def test_a_server_that_never_answers_leaves_no_process() -> None:
     assert (await trio.run_process(["pgrep", "-f", mark], check=False, stdout=subprocess.DEVNULL)).returncode == 1
 
 
-@pytest.mark.parametrize(
-    ("locks", "expected"),
-    [
-        ([], False),
-        ([("here", 29, 1)], False),
-        ([("here", 29, 7)], True),
-        ([("here", 29, 7), ("here", 1, 1)], False),
-        ([("other", 29, 7)], False),
-        ([("here", 31, 1)], True),
-        ([("other", 31, 1), ("other", 1, 1)], True),
-        ([("other", 31, 1), ("here", 1, 1)], False),
-    ],
-)
-def test_restic_tests_no_process_but_our_own_ended_ones(locks: list[tuple[str, int, int]], expected: bool) -> None:
-    now = datetime(2027, 1, 1, tzinfo=UTC)
-    found = [RepositoryLock(now - timedelta(minutes=age), hostname, pid) for hostname, age, pid in locks]
-    assert should_unlock(found, "here", {7}, now) == expected
-
-
-def test_recorded_process_id_counts_only_while_it_is_free_and_recent(tmp_path: Path) -> None:
-    holders, now, free = LockHolders(tmp_path / "holders"), datetime.now(UTC), 2**22 + 1
-    assert holders.ended(now) == set()
+def test_recorded_process_id_counts_only_for_its_repository_while_it_is_free_and_recent(tmp_path: Path) -> None:
+    holders, now, free = LockHolders.of_repository(tmp_path, "/a"), datetime.now(UTC), FREE_PID
+    assert holders.ended(now) == []
     holders.add(os.getpid())
     holders.add(free)
-    assert holders.ended(now) == {free}
-    assert (holders.ended(now + timedelta(days=3)), list(holders.folder.iterdir())) == (set(), [])
+    assert holders.ended(now) == [free]
+    assert LockHolders.of_repository(tmp_path, "/b").ended(now) == []
+    assert (holders.ended(now + timedelta(hours=2)), list(holders.folder.iterdir())) == ([], [])
 
 
 async def wait_for_lock(restic: Restic) -> Path:
@@ -106,16 +97,46 @@ async def leave_lock(restic: Restic) -> Path:
         return await wait_for_lock(restic)
 
 
-async def test_lock_of_an_unknown_process_stays_until_it_expires(
-    restic: Restic, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The running backup of another machine with the same hostname looks the same."""
-    lock = await leave_lock(restic)
-    await restic.remove_stale_locks()
+async def forge_lock(restic: Restic, hostname: str, pid: int, minutes_old: int) -> Path:
+    """Write a lock as "Keys, Encryption and MAC" in restic's design document describes it, and return its file."""
+    key = json.loads(await restic.run("--no-lock", "--quiet", "cat", "masterkey", timeout=60))
+    time, nonce = datetime.now(UTC) - timedelta(minutes=minutes_old), os.urandom(16)
+
+    def encrypt(secret: str, data: bytes) -> bytes:
+        return Cipher(algorithms.AES(b64decode(secret)), modes.CTR(nonce)).encryptor().update(data)
+
+    text = encrypt(key["encrypt"], json.dumps({"time": time.isoformat(), "hostname": hostname, "pid": pid}).encode())
+    data = nonce + text + Poly1305.generate_tag(b64decode(key["mac"]["r"]) + encrypt(key["mac"]["k"], bytes(16)), text)
+    (file := Path(restic.location, "locks", sha256(data).hexdigest())).write_bytes(data)
+    return file
+
+
+async def test_only_expired_locks_and_those_of_our_own_ended_processes_are_removed(restic: Restic) -> None:
+    assert restic.holders is not None
+    here = socket.gethostname()
+    async with open_program(["sleep", "infinity"]) as bystander:
+        locks = {
+            "ours": await forge_lock(restic, here, FREE_PID, 1),
+            "expired": await forge_lock(restic, "other", 1, 31),
+            "other hostname": await forge_lock(restic, "other", FREE_PID, 1),
+            "other machine with our hostname": await forge_lock(restic, here, FREE_PID + 1, 1),
+            "process id in use again": await forge_lock(restic, here, bystander.pid, 1),
+        }
+        restic.holders.add(FREE_PID)
+        restic.holders.add(bystander.pid)
+        await restic.remove_stale_locks()
+    assert bystander.returncode == -signal.SIGKILL, "restic's SIGHUP has reached it"
+    assert [name for name, file in locks.items() if not file.exists()] == ["ours", "expired"]
+    assert restic.holders.ended(datetime.now(UTC)) == [bystander.pid]
+
+
+async def test_no_lock_is_removed_without_the_filter(restic: Restic, tmp_path: Path) -> None:
+    lock = await forge_lock(restic, socket.gethostname(), FREE_PID, 1)
+    (tmp_path / "libseccomp.so.2").touch()
+    wrapper = ("env", f"LD_LIBRARY_PATH={tmp_path}", *unlock_wrapper([]))
+    with pytest.raises(ResticError, match="the package libseccomp2"):
+        await replace(restic, wrapper=wrapper).run("unlock", timeout=60)
     assert lock.exists()
-    monkeypatch.setattr("node.capabilities.volumes.backups.locks.LOCK_LIFETIME", timedelta(0))
-    await restic.remove_stale_locks()
-    assert not lock.exists()
 
 
 async def test_lock_of_our_own_killed_process_does_not_delay_the_next_command(restic: Restic) -> None:
@@ -129,4 +150,4 @@ async def test_lock_of_our_own_killed_process_does_not_delay_the_next_command(re
         os.kill(int(record.name), signal.SIGKILL)
     assert lock.exists()
     await restic.run("prune", timeout=60)
-    assert list(restic.holders.folder.iterdir()) == [record]
+    assert list(restic.holders.folder.iterdir()) == []
