@@ -37,8 +37,7 @@ def test_restore_excuses_only_the_orders_between_its_snapshot_and_its_end() -> N
 
 
 def test_replaced_host_excuses_only_its_own_orders_until_it_is_fenced() -> None:
-    replaced = ReplacedHost("h1", 15, fenced_by=30, stopped_by=90)
-    assert findings(Record(replaced=[replaced]), 10) == ["1 lost, such as at 40"]
+    assert findings(Record(replaced=[ReplacedHost("h1", 15, 30)]), 10) == ["1 lost, such as at 40"]
     assert findings(Record(replaced=[ReplacedHost("h2", 15, 30)]), 10, 40) == ["1 lost, such as at 20"]
 
 
@@ -51,15 +50,15 @@ def test_restore_that_has_changed_nothing_is_found() -> None:
     assert list(check_last_restore(ATTEMPTS, tables(10, 20, 40), [RESTORE], {"first": tables(10)}))
 
 
-def test_two_servers_count_if_both_are_seen_twice_and_neither_is_a_replaced_one_that_may_still_run() -> None:
+def test_two_servers_count_if_both_are_seen_twice_and_neither_awaits_its_fencing() -> None:
     old, new = ("h1", "a"), ("h2", "b")
     moved, doubled = (
         [Sample(at, frozenset(servers), has_problems=False) for at, servers in enumerate(seen)]
         for seen in ([[old], [old, new], [new]], [[old], [old, new], [old, new]])
     )
     assert find_second_server(moved, ()) is None
-    assert find_second_server(doubled, [ReplacedHost("h1", 0, fenced_by=0.5, stopped_by=2)]) is None
-    assert find_second_server(doubled, [ReplacedHost("h1", 0, fenced_by=0.2, stopped_by=0.5)]) == doubled[1]
+    assert find_second_server(doubled, [ReplacedHost("h1", 0, 2)]) is None
+    assert find_second_server(doubled, [ReplacedHost("h1", 0, 0.5)]) == doubled[1]
 
 
 def test_minute_without_an_order_needs_a_problem() -> None:

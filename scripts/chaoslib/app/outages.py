@@ -15,18 +15,12 @@ from node.cli.errors import HAS_PROBLEMS
 from scripts.chaoslib.app.operations import Operator
 from scripts.chaoslib.app.rules import ReplacedHost
 from scripts.chaoslib.app.terminal import Terminal, advised_commands
-from scripts.chaoslib.app.world import DATABASE_GRACE_PERIOD, VOLUMES, ShopWorld
+from scripts.chaoslib.app.world import VOLUMES, ShopWorld
 from scripts.demolib.cluster import NotSoError, eventually
 from scripts.lablib import s3
 
 FENCE_TIMEOUT = 45.0
-"""Seconds after its return within which a replaced host must have stopped serving."""
-EXIT_TIMEOUT = DATABASE_GRACE_PERIOD + 10
-"""Further seconds within which its database must have exited, or been killed.
-
-Before version 18, PostgreSQL ends its shutdown only when all clients that were just connecting have gone or timed out.
-Those on other hosts can no longer reach a fenced host, so the server may use up its grace period.
-"""
+"""Seconds after its return within which a replaced host must have stopped its containers."""
 RETURN_TIMEOUT = 120.0
 MOVE_TIMEOUT = 90.0
 
@@ -134,23 +128,14 @@ class Outages:
             is_replaced = self._agent_state(host) is None
             self._repair(host)
             if is_replaced:
-                self._wait_fenced(lost)
+                lost.fenced_by = time.monotonic() + FENCE_TIMEOUT
+                self.operator.record.replaced.append(lost)
+                eventually(lambda: self._is_fenced(host), f"{host} stops its containers", timeout=FENCE_TIMEOUT)
+                lost.fenced_by = time.monotonic()
                 self._rejoin(host)
 
-    def _wait_fenced(self, lost: ReplacedHost) -> None:
-        """Wait until a replaced host has stopped serving and then runs nothing, and record both times."""
-        host = lost.host
-        lost.fenced_by = lost.stopped_by = time.monotonic() + FENCE_TIMEOUT
-        self.operator.record.replaced.append(lost)
-        eventually(lambda: self._is_fenced(host), f"{host} stops its containers", timeout=FENCE_TIMEOUT)
-        lost.fenced_by = time.monotonic()
-        lost.stopped_by = lost.fenced_by + EXIT_TIMEOUT
-        eventually(lambda: not self._running_on([host]), f"the database on {host} exits", timeout=EXIT_TIMEOUT)
-        lost.stopped_by = time.monotonic()
-
     def _is_fenced(self, host: str) -> bool:
-        running = self.world.running(None, [host])
-        return bool(self.world.cluster.cluster(host).get("fenced")) and all(map(self.world.is_shutting_down, running))
+        return bool(self.world.cluster.cluster(host).get("fenced")) and not self.world.running(None, [host])
 
     def _rescue(self, host: str, target: str) -> None:
         def advice() -> list[str] | None:

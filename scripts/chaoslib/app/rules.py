@@ -45,17 +45,11 @@ class ReplacedHost:
     host: str
     lost_at: float
     fenced_by: float = inf
-    """When it must have stopped serving: its containers have exited, except for a database that is shutting down."""
-    stopped_by: float = inf
-    """When its database must have exited too."""
+    """When it must have stopped its containers."""
 
-    def may_serve(self, host: str, at: float) -> bool:
+    def covers(self, host: str, at: float) -> bool:
         """Return whether `host` was this host, between its loss and its fencing, at the time `at`."""
         return host == self.host and self.lost_at <= at <= self.fenced_by
-
-    def may_run(self, host: str, at: float) -> bool:
-        """Return whether `host` was this host, between its loss and the exit of its database, at the time `at`."""
-        return host == self.host and self.lost_at <= at <= self.stopped_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +87,7 @@ def check_orders(
     def is_excused(attempt: Attempt) -> bool:
         return attempt.outcome == "acknowledged" and (
             any(attempt.started_at < ended_at and attempt.order not in kept for ended_at, kept in rewinds)
-            or any(each.may_serve(attempt.host, attempt.started_at) for each in record.replaced)
+            or any(each.covers(attempt.host, attempt.started_at) for each in record.replaced)
         )
 
     binding = [each for each in attempts if each.ended_at < as_of and not is_excused(each)]
@@ -113,13 +107,13 @@ def check_last_restore(
 
 
 def find_second_server(samples: Sequence[Sample], replaced: Collection[ReplacedHost]) -> Sample | None:
-    """Return the first sample with two database servers, not counting one that a replaced host may still run.
+    """Return the first sample with two database servers, not counting that of a replaced host before its fencing.
 
     Hosts are sampled one after the other, so only servers that are in two consecutive samples ran at the same time.
     """
     for first, second in pairwise(samples):
         hosts = [host for host, _ in first.servers & second.servers]
-        if sum(not any(each.may_run(host, first.at) for each in replaced) for host in hosts) > 1:
+        if sum(not any(each.covers(host, first.at) for each in replaced) for host in hosts) > 1:
             return first
     return None
 

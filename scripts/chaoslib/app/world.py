@@ -21,8 +21,6 @@ EXAMPLE = REPO / "docs/examples/shop"
 DATA_VOLUME = "shop_data"
 VOLUMES = {DATA_VOLUME: "db", "shop_uploads": "uploads"}
 """The shop's volumes, with the service that writes to each."""
-DATABASE_GRACE_PERIOD = 60.0
-"""The `stop_grace_period` of the shop's database, in seconds."""
 
 ReleaseKind = Literal["good", "crashing", "failing"]
 """`crashing` exits at its start.  `failing` passes its health check, and answers each order with status 500."""
@@ -120,13 +118,6 @@ class ShopWorld:
                         release, title = row["Labels"].get("release", 0), row["Labels"]["io.rancher.container.name"]
                         found.append(RunningContainer(host, row["Id"], name, int(release), title))
         return found
-
-    def is_shutting_down(self, container: RunningContainer) -> bool:
-        """Return whether `container` is a database server that has begun to shut down, and so refuses new clients."""
-        if container.service != "db":
-            return False
-        inside = ["docker", "exec", container.id, "cat", "/var/lib/postgresql/data/postmaster.pid"]
-        return self.lab.exec(container.host, inside).stdout.split()[-1:] == ["stopping"]
 
     def rows(self, kind: str) -> list[Json]:
         """Return a collection of the API, as a healthy host has it."""
