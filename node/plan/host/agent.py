@@ -10,7 +10,6 @@ stopped while their volumes migrate to another host; its *owner* is the uuid of 
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -19,7 +18,6 @@ from node.commands import Observation
 from node.model import UNRESOLVED, Change, Container, ContainerStatus, Host, ImageBuild, State
 from node.model.local_images import is_local
 from node.plan.host.agent_steps import (
-    DNS_DRAIN_DELAY,
     AgentMemory,
     AnyAction,
     Attempt,
@@ -39,7 +37,7 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.host.interrupted import describe_exit, without_interrupted
 from node.plan.host.logins import login_warning, pull_login
-from node.plan.host.names import is_preferred, resolv_conf_of
+from node.plan.host.names import resolv_conf_of
 from node.plan.host.recreating import can_escape_isolation, has_unrecorded_volumes
 from node.plan.host.secret_files import HostSecrets
 from node.plan.host.shared_namespaces import (
@@ -50,6 +48,7 @@ from node.plan.host.shared_namespaces import (
 )
 from node.plan.host.slots import Slots
 from node.plan.host.spec import DOCKER_NAME_PREFIX, ipv6_warning, render_spec, runs_haproxy
+from node.plan.host.stop_delays import StopDelays
 from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
@@ -68,11 +67,6 @@ STEADY_MS = 30_000
 """A container that ran for this long before it exited has its restart back-off reset."""
 MIN_REPORTED_BACKOFF_MS = 4_000
 """Shorter restart delays are not reported, because they end before a user could read the message."""
-STOP_OVERDUE_MS = 5_000
-"""A stop normally waits for DNS caches to expire, but not if it was requested longer ago than this.
-
-Clients have forgotten the address by then. The value exceeds the clock skew between hosts.
-"""
 MAX_PENDING_STEPS = 64
 """Maximum number of running or queued steps. The engine does only a few at a time, and each takes memory."""
 MAX_REMOVAL_ATTEMPTS = 3
@@ -182,7 +176,7 @@ def host_steps(
     slots, twins = Slots(state, running), Twins(state, known, running, now)
     sharing = shared_namespaces_of(rows, known)
     yield
-    actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), _StopDelays(state), HostSecrets(state, host)
+    actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), StopDelays(state), HostSecrets(state, host)
     actions.wait_for_leftovers(_leftovers(rows, known, strays if state_is_current else ()))
     actions.note_resolving(rows.values())
     observations, failures = list[Observation](), list[Failure]()
@@ -304,26 +298,6 @@ def split_report(observations: Sequence[Observation]) -> Iterator[tuple[Observat
     """Split container statuses into batches of at most MAX_OBSERVATIONS, so that each batch is quick to apply."""
     for start in range(0, len(observations), MAX_OBSERVATIONS):
         yield tuple(observations[start : start + MAX_OBSERVATIONS])
-
-
-class _StopDelays:
-    """Delays stops in services that keep other containers running.  Lazy, because it scans all containers."""
-
-    def __init__(self, state: State) -> None:
-        self._state = state
-
-    @cached_property
-    def services(self) -> frozenset[int | None]:
-        """The services with containers that run and are to run on."""
-        rows = self._state.containers.values()
-        return frozenset(row.service_id for row in rows if row.service_id is not None and is_preferred(row))
-
-    def delay(self, step: AnyAction | _Wait | None, row: Container, now: int) -> AnyAction | _Wait | None:
-        """Delay a stop or restart until clients have forgotten the address, if the service has other containers."""
-        left_long_ago = row.since is not None and now - row.since > STOP_OVERDUE_MS
-        if isinstance(step, Stop | Restart) and not left_long_ago and row.service_id in self.services:
-            return replace(step, after=DNS_DRAIN_DELAY)
-        return step
 
 
 class _Actions:
