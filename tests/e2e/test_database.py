@@ -399,9 +399,12 @@ def test_helper_does_not_make_a_live_backup_of_the_database(cluster: Cluster, da
 
 
 def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, database: Database) -> None:
-    database.deploy().check_returncode()
+    # On SIGTERM, PostgreSQL serves its open sessions for as long as they last.
+    draining = SERVER | {"stop_signal": "SIGTERM", "stop_grace_period": "1h"}
+    database.compose("up -d", db=draining).check_returncode()
     lab, old = cluster.lab, database.home()
     new = "h2" if old == "h3" else "h3"
+    database.wait_ready(old)
     database.sql(old, "CREATE TABLE rows AS SELECT 1")
     cluster.node("h1", "volume", "backup", "rescue/db", timeout=300)
     lab.cut(old)
@@ -410,6 +413,9 @@ def test_rescue_leaves_one_server_when_the_old_host_returns(cluster: Cluster, da
     database.wait_ready(new)
     assert database.sql(new, "SELECT count(*) FROM rows") == "1"
 
+    writer = r"echo 'INSERT INTO rows VALUES (2) \watch 1' | psql -h127.0.0.1"
+    lab.exec(old, ["docker", "exec", "-d", f"r-{database.name}", "sh", "-c", writer])
+    eventually(lambda: database.sql(old, "SELECT count(*) > 1 FROM rows") == "t", "a session writes on the old host")
     lab.heal()
     eventually(lambda: not cluster.docker_names(old), "the old host stops its containers")
     lab.cut(old)

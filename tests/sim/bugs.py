@@ -186,6 +186,13 @@ BUGS: tuple[Bug, ...] = (
         ("claims",),
     ),
     Bug(
+        "a replaced host drains its sessions",
+        "node.plan.host.agent",
+        "timeout = min(stop_timeout_of(one), STOP_TIMEOUT)",
+        "timeout = stop_timeout_of(one)",
+        ("claims",),
+    ),
+    Bug(
         "a restart ends the fence",
         "node.membership.fence",
         "if (record := self._record) != self._saved:",

@@ -2,7 +2,8 @@
 
 Operators move, back up, restore, rescue and scale a database at the same time, and often from an outdated state, while
 its host is lost and comes back.  Backups and restores only take time and report.  The volume always has one home, no
-task meets a move, only one server runs, and a host that knows that it was replaced runs nothing.
+task meets a move, only one server runs, and a host that knows that it was replaced runs nothing, even if
+its server ignores the stop signal and has a long grace period.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,15 +20,16 @@ from node import commands as c
 from node.host.agent import Agent
 from node.membership.fence import Fence
 from node.model import Done, Refused, RefusedError, State
+from node.plan.host.agent_steps import STOP_TIMEOUT
 from node.plan.host.recovery import explain_removed
 from node.plan.leader.rounds import ClusterView
-from node.ports import EngineVolume, Unavailable
+from node.ports import ContainerSpec, EngineVolume, Unavailable
 from node.state.resources.volumes import data_on_host
 from node.state.tables.volume_moves import open_moves
 from tests.fakes.consensus import run_here
 from tests.fakes.states import admit, done, node_id
 from tests.node.state.tables.test_volume_backups import DB, task, with_database
-from tests.sim.moves_scene import MovesStory, MovingHost, now_ms
+from tests.sim.moves_scene import FillingEngine, MovesStory, MovingHost, now_ms
 
 HOSTS = (1, 2, 3, 4)
 FENCE_TIMEOUT = 5.0
@@ -38,6 +40,20 @@ def homes_in(state: State) -> list[int]:
     return [host.id for host in state.hosts.values() if host.removed is None and data_on_host(state, host.id)]
 
 
+class DrainingEngine(FillingEngine):
+    """An engine whose servers have an hour to stop, and use all of it while clients keep their sessions open."""
+
+    has_sessions = False
+
+    async def create(self, spec: ContainerSpec) -> str:
+        return await super().create(replace(spec, launch=replace(spec.launch, stop_timeout=3600)))
+
+    async def stop(self, external_id: str, timeout: float) -> None:
+        if self.has_sessions:
+            await trio.sleep(timeout)
+        await super().stop(external_id, timeout)
+
+
 class FenceableHost(MovingHost):
     """A host that also has a fence, and reports on its volume tasks."""
 
@@ -45,6 +61,16 @@ class FenceableHost(MovingHost):
     has_state = True
     refused_at = inf
     """When a peer told it that it was removed."""
+    engine: DrainingEngine
+
+    def __init__(self, story: "ClaimsStory", number: int) -> None:
+        super().__init__(story, number)
+        self.engine = DrainingEngine(now_ms)
+
+    @property
+    def fence_timeout(self) -> float:
+        """Seconds after the refusal within which its server must have exited."""
+        return FENCE_TIMEOUT + (STOP_TIMEOUT if self.engine.has_sessions else 0)
 
     @property
     def servers(self) -> int:
@@ -125,7 +151,7 @@ class ClaimsStory(MovesStory):
                 self.commit(command)
             assert sum(host.servers for host in self.hosts if self._is_member(host)) <= 1, "the database runs twice"
             for host in self.hosts:
-                is_due = trio.current_time() > host.refused_at + FENCE_TIMEOUT
+                is_due = trio.current_time() > host.refused_at + host.fence_timeout
                 assert not (is_due and host.servers), f"h{host.id} serves although it knows that it was replaced"
 
     async def _operate(self) -> None:
@@ -149,7 +175,7 @@ class ClaimsStory(MovesStory):
             lost.break_streams()
             await trio.sleep(self.rng.choice([3, 20]))
             self._reconnect(lost)
-            await trio.sleep(FENCE_TIMEOUT)
+            await trio.sleep(lost.fence_timeout)
             await self._kill(lost)
 
     def _reconnect(self, host: FenceableHost) -> None:
@@ -158,4 +184,5 @@ class ClaimsStory(MovesStory):
             host.is_cut = False
         elif host.refused_at == inf:
             host.is_cut, host.refused_at = True, trio.current_time()
+            host.engine.has_sessions = self.rng.random() < 0.5
             host.fence.note_refusal(why)

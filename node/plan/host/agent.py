@@ -18,6 +18,7 @@ from node.commands import Observation
 from node.model import UNRESOLVED, Change, Container, ContainerStatus, Host, ImageBuild, State
 from node.model.local_images import is_local
 from node.plan.host.agent_steps import (
+    STOP_TIMEOUT,
     AgentMemory,
     AnyAction,
     Attempt,
@@ -224,12 +225,16 @@ def _status_of(
 def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemory, now: int) -> HostPlan:
     """Return the plan for a fenced host, which is a host that the cluster has replaced.
 
-    The plan stops all of Corral's running containers on the host, and removes none of them.
+    The plan stops all of Corral's running containers, and removes none of them. Each gets at most STOP_TIMEOUT,
+    whatever its grace period: a server that drains its sessions goes on acknowledging writes, and those are lost.
     """
     actions = _Actions(memory, now, may_run=False)
     for one in pick_own(state, have):
         if one.status == "running":
-            actions.take(_stop_or_remove(one.external_id, one, f"{one.given_name} is on a fenced host"))
+            # With a key of its own, the step does not wait for a longer stop that began before the fence.
+            key, why = f"fence/{one.external_id}", f"{one.given_name} is on a fenced host"
+            timeout = min(stop_timeout_of(one), STOP_TIMEOUT)
+            actions.take(Stop(key=key, external_id=one.external_id, timeout=timeout, is_urgent=True, why=why))
     return actions.plan((), (), frozenset())
 
 

@@ -31,7 +31,8 @@ LAST_RETRY_MS = 60_000
 class AgentStep:
     """An action on one container.
 
-    `key` is the container's uuid, or its engine id if it has no unique uuid or is being killed.
+    `key` is the container's uuid, or its engine id if it has no unique uuid or is being killed. Steps with the same
+    key run one at a time. A fenced host puts `fence/` before the engine id.
     """
 
     key: str
@@ -109,6 +110,8 @@ class Stop(AgentStep):
     timeout: float = STOP_TIMEOUT
     after: float = 0.0
     """Seconds to wait first."""
+    is_urgent: bool = False
+    """Whether the stop begins at once, however many other steps are running."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -245,8 +248,11 @@ def counts_toward_limit(action: AnyAction) -> bool:
     """Whether an action counts toward the limits on parallel steps.
 
     Stops and restarts with a timeout above STOP_TIMEOUT are exempt, since they could block others for up to a day.
-    Kills (timeout 0) are exempt so that they run at once. So are starts with a project's files, which have any size.
+    Kills (timeout 0) and urgent stops are exempt so that they run at once. So are starts with a project's files, which
+    have any size.
     """
+    if isinstance(action, Stop) and action.is_urgent:
+        return False
     if isinstance(action, Launch) and action.secrets and any(one.mount.is_from_project for one in action.secrets.files):
         return False
     return not isinstance(action, Stop | Restart) or 0 < action.timeout <= STOP_TIMEOUT

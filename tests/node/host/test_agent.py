@@ -138,7 +138,11 @@ class OneHost:
 
 @asynccontextmanager
 async def one_host(
-    *, is_ready: bool = True, counters: BalancerCounters | None = None, disk: SimDisk | None = None
+    *,
+    is_ready: bool = True,
+    counters: BalancerCounters | None = None,
+    disk: SimDisk | None = None,
+    is_fenced: Callable[[], bool] = lambda: False,
 ) -> AsyncIterator[OneHost]:
     async with leading_alone(disk) as consensus, trio.open_nursery() as nursery:
         loop = LeaderLoop(ME, consensus, dead_since=dict, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(3))
@@ -146,7 +150,7 @@ async def one_host(
         if is_ready:
             ready.set()
         engine = SharedEngine(now_ms)
-        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, counters=counters)
+        agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, counters=counters, is_fenced=is_fenced)
         consensus.listen(lambda state, changes: loop.wakeup.set())
         consensus.listen(lambda state, changes: agent.wakeup.set())
         await nursery.start(loop.run)

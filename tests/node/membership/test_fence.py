@@ -8,18 +8,20 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from node.commands import RemoveHost
+from node.commands import RemoveHost, RemoveService
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import MAX_ROUND_INTERVAL, Agent
 from node.membership.fence import Fence
 from node.model.cluster import ClusterRecovery
 from node.peers.link import REFUSAL, WRONG_ENVIRONMENT
+from node.plan.host.agent import MAX_PENDING_STEPS
+from node.plan.host.agent_steps import STOP_TIMEOUT
 from node.plan.host.recovery import explain_given_up, explain_removed
-from node.ports import EngineError
+from node.ports import ContainerSpec, EngineError
 from tests.fakes.consensus import run_here
-from tests.fakes.states import done, found, grown, node_id, resolved, with_service, with_stack
-from tests.node.host.test_agent import until
+from tests.fakes.states import done, found, grown, launch, node_id, resolved, with_service, with_stack
+from tests.node.host.test_agent import labels_of, one_host, until
 from tests.node.host.test_agent_return import Returning
 from tests.node.plan.leader.services.test_lifecycle import planned
 
@@ -76,6 +78,35 @@ async def test_fenced_host_stops_its_containers_until_a_restored_cluster_takes_i
     restored = ClusterRecovery(generation=RECOVERY.generation + 1, founder=node_id(3))
     replica.restore(replace(replica.state, cluster=replace(replica.state.cluster, recovery=restored)))
     assert await statuses_after_a_daemon(GIVEN_UP) == ["running"], "a peer that has yet to follow says so once more"
+
+
+@pytest.mark.parametrize("grace_period", [None, 3, 86400])
+@pytest.mark.parametrize("earlier_stop", ["none", "of its service", "of a stray"])
+async def test_fenced_host_kills_all_that_ignore_their_signal_after_a_short_grace_period(
+    autojump_clock: MockClock, grace_period: int | None, earlier_stop: str
+) -> None:
+    is_fenced, count = False, MAX_PENDING_STEPS + 2
+    async with one_host(is_fenced=lambda: is_fenced) as host:
+        host.engine.ignores_signals = True
+        await host.create_service(count, launch=launch(stop_timeout=grace_period))
+        await host.create_service(name="slow", launch=(slow := launch(stop_timeout=86400)))
+        await until(lambda: host.are_running(count + 1))
+        if earlier_stop == "of its service":
+            await host.consensus.submit(RemoveService(id=2))
+        elif earlier_stop == "of a stray":
+            stray = ContainerSpec(name="r-stray", launch=replace(slow, labels=labels_of("stray")))
+            await host.engine.start(await host.engine.create(stray))
+        await trio.sleep(5)
+        running = len(host.held())
+
+        is_fenced = True
+        host.agent.wakeup.set()
+        await trio.sleep((own := min(grace_period or STOP_TIMEOUT, STOP_TIMEOUT)) - 0.5)
+        assert [each.status for each in host.held()] == ["running"] * running
+        await trio.sleep(2)
+        assert sum(each.status == "exited" for each in host.held()) >= count
+        await trio.sleep(STOP_TIMEOUT - own)
+        assert [each.status for each in host.held()] == ["exited"] * running
 
 
 class StuckEngine(MemoryEngine):
