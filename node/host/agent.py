@@ -213,24 +213,32 @@ class Agent:
                 nursery.start_soon(self._wake_when_ready)
                 nursery.start_soon(self._watch_images)
                 task_status.started()
-                await self._run_rounds(nursery)
+                self._started_at = trio.current_time()
+                while True:
+                    await self._run_until_fence_changes()
         finally:
             # All steps have ended, so no container may stay marked as busy.
             self._memory = AgentMemory()
 
-    async def _run_rounds(self, nursery: trio.Nursery) -> None:
-        self._started_at = trio.current_time()
-        while True:
-            wait = MAX_ROUND_INTERVAL
-            try:
-                wait = await self._reconcile(nursery)
-                self._problem = None
-            except EngineError as error:
-                if self._problem is None:
-                    log.warning("the engine cannot be used: %s", error)
-                self._problem = str(error)
-                wait = ENGINE_RETRY
-            await self.wakeup.wait(at_most=wait, debounce=DEBOUNCE_DELAY, min_interval=MIN_ROUND_INTERVAL)
+    async def _run_until_fence_changes(self) -> None:
+        """Run rounds until this host is fenced or its fence ends, and then cancel the steps that they have begun.
+
+        A step from before the fence could otherwise start a container after it, or delay a stop.
+        """
+        is_fenced, self._is_halted = self._is_fenced(), False
+        async with trio.open_nursery() as steps:
+            while self._is_fenced() == is_fenced:
+                try:
+                    wait = await (self._stop_all(steps) if is_fenced else self._reconcile(steps))
+                    self._problem = None
+                except EngineError as error:
+                    if self._problem is None:
+                        log.warning("the engine cannot be used: %s", error)
+                    self._problem = str(error)
+                    wait = ENGINE_RETRY
+                await self.wakeup.wait(at_most=wait, debounce=DEBOUNCE_DELAY, min_interval=MIN_ROUND_INTERVAL)
+            steps.cancel_scope.cancel()
+        self._memory = AgentMemory()
 
     def report_again(self) -> None:
         """Resend every container status that differs from the state.
@@ -298,9 +306,6 @@ class Agent:
 
     async def _reconcile(self, nursery: trio.Nursery) -> float:
         """Run one round; return how long to wait for the next if nothing happens."""
-        if self._is_fenced():
-            return await self._stop_all(nursery)
-        self._is_halted = False
         host = host_of_node(self._consensus.state, self._me)
         if host is None:
             return MAX_ROUND_INTERVAL

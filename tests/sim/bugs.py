@@ -181,15 +181,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a replaced host serves on",
         "node.host.agent",
-        "if self._is_fenced():",
-        "if False:",
+        "self._stop_all(steps) if is_fenced else",
+        "self._stop_all(steps) if False else",
         ("claims",),
     ),
     Bug(
         "a replaced host drains its sessions",
         "node.plan.host.agent",
-        "timeout = min(stop_timeout_of(one), STOP_TIMEOUT)",
-        "timeout = stop_timeout_of(one)",
+        "min(stop_timeout_of(one), STOP_TIMEOUT)",
+        "stop_timeout_of(one)",
         ("claims",),
     ),
     Bug(

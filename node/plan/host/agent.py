@@ -231,8 +231,7 @@ def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemo
     actions = _Actions(memory, now, may_run=False)
     for one in pick_own(state, have):
         if one.status == "running":
-            # With a key of its own, the step does not wait for a longer stop that began before the fence.
-            key, why = f"fence/{one.external_id}", f"{one.given_name} is on a fenced host"
+            key, why = one.external_id, f"{one.given_name} is on a fenced host"
             timeout = min(stop_timeout_of(one), STOP_TIMEOUT)
             actions.take(Stop(key=key, external_id=one.external_id, timeout=timeout, is_urgent=True, why=why))
     return actions.plan((), (), frozenset())

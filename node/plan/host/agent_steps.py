@@ -31,8 +31,7 @@ LAST_RETRY_MS = 60_000
 class AgentStep:
     """An action on one container.
 
-    `key` is the container's uuid, or its engine id if it has no unique uuid or is being killed. Steps with the same
-    key run one at a time. A fenced host puts `fence/` before the engine id.
+    `key` is the container's uuid, or its engine id if it has no unique uuid or is being killed or fenced.
     """
 
     key: str

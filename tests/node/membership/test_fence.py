@@ -8,7 +8,7 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from node.commands import RemoveHost, RemoveService
+from node.commands import RemoveHost, RemoveService, RestartContainer
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import MAX_ROUND_INTERVAL, Agent
@@ -107,6 +107,29 @@ async def test_fenced_host_kills_all_that_ignore_their_signal_after_a_short_grac
         assert sum(each.status == "exited" for each in host.held()) >= count
         await trio.sleep(STOP_TIMEOUT - own)
         assert [each.status for each in host.held()] == ["exited"] * running
+
+
+@pytest.mark.parametrize("earlier_step", ["restart", "queued creation"])
+async def test_no_step_from_before_the_fence_starts_a_container(autojump_clock: MockClock, earlier_step: str) -> None:
+    is_fenced, count = False, MAX_PENDING_STEPS - 2
+    async with one_host(is_fenced=lambda: is_fenced) as host:
+        host.engine.ignores_signals = True
+        await host.create_service(count)
+        await until(lambda: host.are_running(count))
+        if earlier_step == "restart":
+            await host.consensus.submit(RestartContainer(id=1))
+        else:
+            await host.consensus.submit(RemoveService(id=1))
+            await trio.sleep(2)
+            await host.create_service(name="db")
+        await trio.sleep(3)
+        runs = {(each.external_id, each.started) for each in host.held()}
+
+        is_fenced = True
+        host.agent.wakeup.set()
+        await until(lambda: host.agent.part.why_not_halted() is None, STOP_TIMEOUT + 1)
+        await trio.sleep(300)
+        assert {(each.external_id, each.started) for each in host.held()} == runs
 
 
 class StuckEngine(MemoryEngine):
