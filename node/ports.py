@@ -473,7 +473,7 @@ class Engine(Protocol):
     async def start(self, external_id: str) -> None: ...
 
     async def stop(self, external_id: str, timeout: float) -> None:
-        """Stop a container, after `timeout` seconds by force; stopping a stopped one is no error."""
+        """Stop a container, and kill it after `timeout` seconds; 0 sends only SIGKILL. A stopped one is no error."""
 
     async def remove(self, external_id: str) -> None:
         """Remove a container, running or not, and its anonymous volumes that hold no data."""

@@ -354,9 +354,21 @@ class DockerEngine:
         self._invalidate(external_id)
 
     async def stop(self, external_id: str, timeout: float) -> None:
-        """Stop a container, and kill it if it still runs after `timeout` seconds. A missing container is no error."""
+        """Stop a container, and kill it if it still runs after `timeout` seconds. A missing container is no error.
+
+        With a timeout of 0 it gets only SIGKILL. Docker's stop sends the stop signal even then, and a quick program
+        exits with 0 on it.
+        """
+
+        def kill(client: docker.APIClient) -> None:
+            with suppress(docker.errors.APIError):  # For example, it has exited. The stop reports any real failure.
+                client.kill(external_id)
+            client.stop(external_id, 0)
+
         try:
-            if timeout <= LONGEST_STOP_CALL:
+            if timeout == 0:
+                await self._call(kill, limiter=self._stops)
+            elif timeout <= LONGEST_STOP_CALL:
                 await self._call(lambda client: client.stop(external_id, math.ceil(timeout)), limiter=self._stops)
             elif not await self._exits_after_signal(external_id, timeout):
                 await self._call(lambda client: client.stop(external_id, 0), limiter=self._stops)

@@ -310,7 +310,7 @@ class MemoryEngine:
     async def stop(self, external_id: str, timeout: float) -> None:
         await self._reach()
         if external_id in self._held:
-            self.exit(external_id, 0)
+            self.exit(external_id, 0 if timeout else 137)
 
     async def remove(self, external_id: str) -> None:
         await self._reach()

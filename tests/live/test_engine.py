@@ -352,6 +352,19 @@ async def test_long_stop_sends_the_stop_signal_and_a_kill_ends_it(engine: Docker
         assert [each.exit_code for each in await engine.list_containers()] == [137]
 
 
+async def test_stop_without_a_timeout_allows_no_clean_exit(engine: DockerEngine, lab: Lab) -> None:
+    quick = ("sh", "-c", "trap 'exit 0' TERM; echo ready; sleep 600 & wait")
+    async with running(engine, {"command": quick}) as made:
+        for run in range(1, 11):
+            await engine.start(made)
+            with trio.fail_after(60):
+                while docker(lab, "logs", made).count("ready") < run:
+                    await trio.sleep(0.1)
+            await engine.stop(made, 0)
+            assert [each.exit_code for each in await engine.list_containers()] == [137]
+        await engine.stop(made, 0)
+
+
 async def test_system_paths_are_opened_as_by_dockers_own_command_line(engine: DockerEngine, lab: Lab) -> None:
     async with running(engine, {"security_opt": ("systempaths=unconfined",)}) as made:
         assert " /proc/sys " not in docker(lab, "exec", made, "cat", "/proc/mounts")
