@@ -407,6 +407,9 @@ class Engine(Protocol):
         Raises EngineError if the engine is shutting down, even if it still answers other calls.
         """
 
+    async def note_shutdown(self) -> None:
+        """Treat all exits until the next `start` or `inherited_exits` as if the engine had restarted after them."""
+
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers are running.
 

@@ -187,6 +187,10 @@ class DockerEngine:
         await self._check_not_stopping()  # First, because under systemd the next Docker may be the one that answers.
         return await self._call(self._restarts.refresh)
 
+    async def note_shutdown(self) -> None:
+        """Record that all containers are being stopped, so that their exits count as inherited."""
+        await self._call(lambda _: self._restarts.note_shutdown())
+
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers have a live process, without calling Docker."""
         return await trio.to_thread.run_sync(find_containers, frozenset(external_ids))

@@ -90,6 +90,7 @@ class MemoryEngine:
     """The names of the images that can be pulled; ignored if `images` is None."""
     is_up: bool = True
     _inherited_exits: dict[str, int] = field(default_factory=dict)
+    _is_shut_down: bool = False
     pushed: dict[str, str] = field(default_factory=dict)
     """The registry's digest for each tag that was pushed again; other tags have their `first_digest`."""
     builds: dict[str, ImageBuild] = field(default_factory=dict)
@@ -134,7 +135,17 @@ class MemoryEngine:
 
     async def inherited_exits(self) -> Mapping[str, int]:
         await self._reach()
+        self._end_shutdown()
         return self._inherited_exits
+
+    async def note_shutdown(self) -> None:
+        await self._reach()
+        self._is_shut_down = True
+
+    def _end_shutdown(self) -> None:
+        if self._is_shut_down:
+            self._is_shut_down = False
+            self.restart()
 
     def restart(self) -> None:
         """Simulate a new start of the engine, which inherits all exits so far."""
@@ -292,6 +303,7 @@ class MemoryEngine:
 
     async def start(self, external_id: str) -> None:
         await self._reach()
+        self._end_shutdown()
         held = self._find(external_id)
         self._check_free(held)
         if held.spec.network.startswith("container:"):

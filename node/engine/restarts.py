@@ -35,6 +35,10 @@ class _Incarnation(msgspec.Struct, frozen=True):
     inherited_exits: dict[str, int]
 
 
+_ENDED = _Incarnation("", {})
+"""No incarnation of Docker has this id."""
+
+
 class RestartDetector:
     """Keeps the inherited exits of Docker's current incarnation in the file `path`, so that they outlast the daemon.
 
@@ -59,11 +63,21 @@ class RestartDetector:
             if self._known is None or self._known.id != current:
                 exits = {each: at for each, at in _clean_exits(client) if self._known or at < started}
                 self._known = _Incarnation(current, exits)
-                try:
-                    write_private(self._path, msgspec.json.encode(self._known))
-                except OSError as error:
-                    log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
+                self._save()
             return self._known.inherited_exits
+
+    def note_shutdown(self) -> None:
+        """Make the next `refresh` find a restart of Docker, even if another daemon calls it."""
+        with self._lock:
+            if self._known != _ENDED:
+                self._known = _ENDED
+                self._save()
+
+    def _save(self) -> None:
+        try:
+            write_private(self._path, msgspec.json.encode(self._known))
+        except OSError as error:
+            log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
 
 
 def _read_incarnation(client: docker.APIClient, host_root: Path) -> tuple[str, float]:

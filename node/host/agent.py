@@ -371,6 +371,7 @@ class Agent:
     async def _stop_all(self, nursery: trio.Nursery) -> float:
         """Run one round of a fenced host; return how long to wait for the next."""
         memory, containers, now = self._memory, await self._list(), self._now_ms()
+        await self._engine.note_shutdown()  # A job that exits with 0 on its stop signal has not completed.
         plan = plan_fenced(self._consensus.state, containers, memory, now)
         is_running = any(one.status == "running" for one in pick_own(self._consensus.state, containers))
         self._is_halted = not (is_running or _may_be_starting(memory))

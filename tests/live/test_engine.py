@@ -133,6 +133,9 @@ async def test_only_exits_from_before_a_restart_of_docker_are_inherited(lab: Lab
             (lab.layout.folder / "docker-start").unlink()
             async with client_of(lab) as upgraded_daemon:
                 assert await upgraded_daemon.inherited_exits() == {ids[0]: exits[ids[0]]}
+                await upgraded_daemon.note_shutdown()
+            async with client_of(lab) as after_a_fence:
+                assert await after_a_fence.inherited_exits() == exits
         finally:
             for each in ids:
                 await engine.remove(each)

@@ -1,4 +1,4 @@
-"""Detects run-once containers that a shutdown of Docker or of the host has interrupted.
+"""Detects run-once containers that a shutdown of Docker or of the host, or a fence, has interrupted.
 
 Many programs exit with 0 on SIGTERM, and Docker does not record why a container has exited. So an exit with 0 is a
 success only if the agent has seen it before Docker went down. Otherwise its exit code counts as unknown.

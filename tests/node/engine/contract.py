@@ -64,6 +64,16 @@ class EngineContract:
         await engine.remove(external_id)
         assert await self.find(engine, external_id) is None
 
+    async def test_only_exits_during_a_noted_shutdown_are_inherited(self, engine: Engine, image: str) -> None:
+        for is_noted in (True, False):
+            external_id = await engine.create(self.spec(image, said={"command": ("touch", "/tmp/done")}))
+            await engine.start(external_id)
+            if is_noted:
+                await engine.note_shutdown()
+            await engine.stop(external_id, 10)
+            assert (external_id in await engine.inherited_exits()) == is_noted
+            await engine.remove(external_id)
+
     async def test_anonymous_volume_with_data_is_reported_and_outlives_its_container(
         self, engine: Engine, image: str
     ) -> None:

@@ -19,6 +19,7 @@ from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.agent_steps import STOP_TIMEOUT
 from node.plan.host.recovery import explain_given_up, explain_removed
 from node.ports import ContainerSpec, EngineError
+from node.state.jobs import START_ONCE
 from tests.fakes.consensus import run_here
 from tests.fakes.states import done, found, grown, launch, node_id, resolved, with_service, with_stack
 from tests.node.host.test_agent import labels_of, one_host, until
@@ -130,6 +131,18 @@ async def test_no_step_from_before_the_fence_starts_a_container(autojump_clock: 
         await until(lambda: host.agent.part.why_not_halted() is None, STOP_TIMEOUT + 1)
         await trio.sleep(300)
         assert {(each.external_id, each.started) for each in host.held()} == runs
+
+
+async def test_job_that_a_fence_has_interrupted_is_no_success_when_the_fence_ends(autojump_clock: MockClock) -> None:
+    is_fenced = False
+    async with one_host(is_fenced=lambda: is_fenced) as host:
+        await host.create_service(launch=launch(labels={START_ONCE: "true"}))
+        await until(lambda: host.are_running(1))
+        is_fenced = True
+        await until(lambda: host.agent.part.why_not_halted() is None, 2 * MAX_ROUND_INTERVAL)
+        is_fenced = False
+        await trio.sleep(3 * MAX_ROUND_INTERVAL)
+        assert [(row.seen.status, row.seen.exit_code) for row in host.rows()] == [("exited", None)]
 
 
 class StuckEngine(MemoryEngine):
