@@ -161,7 +161,8 @@ class Quiescer:
             if container.status == "running" and container.started == self._noted.stopped[container.external_id]:
                 # Docker may still be stopping it.
                 await self.engine.stop(container.external_id, stop_timeout_of(container))
-            await self.engine.start(container.external_id)
+            if not self.is_fenced():  # The fence may have come meanwhile, and even be what ended that stop.
+                await self.engine.start(container.external_id)
         except EngineError as error:
             if error.code == "unavailable":
                 raise

@@ -34,7 +34,7 @@ from node.model import VolumeTask
 from node.model.volume_backups import LOCKED
 from node.plan.host.spec import render_spec
 from node.plan.leader.rounds import ClusterView
-from node.ports import EngineError, EngineVolume, MountingContainer
+from node.ports import EngineContainer, EngineError, EngineVolume, MountingContainer
 from node.runtime.processes import open_program
 from tests.fakes.planning import plan
 from tests.fakes.replica import FakeReplica
@@ -221,6 +221,20 @@ async def test_a_host_that_is_fenced_during_a_backup_does_not_start_its_containe
     async with (quiescer := site.quiescer()).holding(["db"], "stopped"):
         site.is_fenced = True
     assert (await site.runs(), quiescer.has_quiesced) == (False, False)
+
+
+async def test_a_host_that_is_fenced_while_it_resumes_containers_starts_no_more(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    list_containers = type(site.engine).list_containers
+
+    async def fence_and_list(engine: MemoryEngine) -> tuple[EngineContainer, ...]:
+        site.is_fenced = True
+        return await list_containers(engine)
+
+    async with (quiescer := site.quiescer()).holding(["db"], "stopped"):
+        monkeypatch.setattr(type(site.engine), "list_containers", fence_and_list)
+    assert (site.is_fenced, await site.runs(), quiescer.has_quiesced) == (True, False, False)
 
 
 @pytest.mark.tier(4)
