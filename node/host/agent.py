@@ -104,7 +104,7 @@ REMOVE_TIMEOUT = 5.0
 REMOVE_ROUNDS = 3
 """How many times `remove_all` tries to remove the remaining containers."""
 LAST_STEPS_TIMEOUT = 60.0
-"""Seconds that `remove_all` waits for steps that are under way."""
+"""Seconds that `remove_all` and a fenced host wait for steps that are under way."""
 
 log = logging.getLogger("corral.agent")
 
@@ -182,6 +182,8 @@ class Agent:
         self._listing_since: float | None = None
         self._is_halted = False
         """Whether the latest round found this host fenced, and no container running or starting."""
+        self._abandoned_until = -inf
+        """Until when Docker may still carry out a start whose step was cancelled."""
         self._delays_drain = False
         """Whether the latest round found the reason for LEFTOVER_ALARM."""
 
@@ -238,6 +240,8 @@ class Agent:
                     wait = ENGINE_RETRY
                 await self.wakeup.wait(at_most=wait, debounce=DEBOUNCE_DELAY, min_interval=MIN_ROUND_INTERVAL)
             steps.cancel_scope.cancel()
+        if any(one.busy and issubclass(one.busy, Launch) for one in self._memory.attempts.values()):
+            self._abandoned_until = trio.current_time() + LAST_STEPS_TIMEOUT
         self._memory = AgentMemory()
 
     def report_again(self) -> None:
@@ -278,7 +282,7 @@ class Agent:
         """Stop and remove all containers of the cluster on this host; EngineError names those that remain."""
         self._is_leaving = True
         with trio.move_on_after(LAST_STEPS_TIMEOUT):
-            while _may_be_starting(self._memory):
+            while self._may_be_starting(self._memory):
                 await trio.sleep(0.1)
         for _ in range(REMOVE_ROUNDS):
             left = await self._list_own()
@@ -374,9 +378,14 @@ class Agent:
         await self._engine.note_shutdown()  # A job that exits with 0 on its stop signal has not completed.
         plan = plan_fenced(self._consensus.state, containers, memory, now)
         is_running = any(one.status == "running" for one in pick_own(self._consensus.state, containers))
-        self._is_halted = not (is_running or _may_be_starting(memory))
+        self._is_halted = not (is_running or self._may_be_starting(memory))
         self._begin(nursery, plan.actions)
         return _seconds_until_next_round(plan, now)
+
+    def _may_be_starting(self, memory: AgentMemory) -> bool:
+        """Whether a step may still create or start a container.  A pull does neither, and may take long."""
+        is_busy = any(one.busy not in (None, Pull, Resolve) for one in memory.attempts.values())
+        return is_busy or trio.current_time() < self._abandoned_until
 
     def _begin(self, nursery: trio.Nursery, actions: Iterable[AnyAction]) -> None:
         for action in () if self._is_leaving else actions:
@@ -499,11 +508,6 @@ class Agent:
                 self._memory = note_report_lost(self._memory)
                 await trio.sleep(1.0)
                 self.wakeup.set()
-
-
-def _may_be_starting(memory: AgentMemory) -> bool:
-    """Whether a step under way may create or start a container.  A pull does neither, and may take long."""
-    return any(one.busy not in (None, Pull, Resolve) for one in memory.attempts.values())
 
 
 def _seconds_until_next_round(plan: HostPlan, now: int) -> float:

@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from node.commands import RemoveHost, RemoveService, RestartContainer
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
-from node.host.agent import MAX_ROUND_INTERVAL, Agent
+from node.host.agent import LAST_STEPS_TIMEOUT, MAX_ROUND_INTERVAL, Agent
 from node.membership.fence import Fence
 from node.model.cluster import ClusterRecovery
 from node.peers.link import REFUSAL, WRONG_ENVIRONMENT
@@ -128,8 +128,11 @@ async def test_no_step_from_before_the_fence_starts_a_container(autojump_clock: 
 
         is_fenced = True
         host.agent.wakeup.set()
-        await until(lambda: host.agent.part.why_not_halted() is None, STOP_TIMEOUT + 1)
+        await until(lambda: all(each.status == "exited" for each in host.held()), STOP_TIMEOUT + 1)
+        await trio.sleep(LAST_STEPS_TIMEOUT / 2)
+        assert host.agent.part.why_not_halted(), "Docker may still carry out the cancelled step"
         await trio.sleep(300)
+        assert host.agent.part.why_not_halted() is None
         assert {(each.external_id, each.started) for each in host.held()} == runs
 
 
