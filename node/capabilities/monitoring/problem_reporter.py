@@ -115,6 +115,7 @@ class ProblemReporter:
     """Alarms about failing connections and requests; None before the first poll."""
     _onsets: dict[str, int] = field(default_factory=dict)
     _writes: deque[float] = field(default_factory=lambda: deque([-inf] * MAX_WRITES, MAX_WRITES))
+    _started_at: float = -inf
 
     @property
     def part(self) -> Part:
@@ -150,6 +151,7 @@ class ProblemReporter:
         return tuple(islice(lasting, MAX_HOST_ALARMS))
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        self._started_at = trio.current_time()
         task_status.started()
         while True:
             await trio.sleep(POLL_INTERVAL)
@@ -177,7 +179,9 @@ class ProblemReporter:
     def _should_report(self, host: Host, alarms: Sequence[HostAlarm]) -> bool:
         if {*map(_identity, alarms)} != {*map(_identity, host.alarms)}:
             return True
-        return {*alarms} != {*host.alarms} and trio.current_time() >= self._writes[-1] + WRITES_SPAN
+        # The previous daemon may have written the alarm just before this one started.
+        written_at = max(self._writes[-1], self._started_at)
+        return {*alarms} != {*host.alarms} and trio.current_time() >= written_at + WRITES_SPAN
 
     async def _write(self, command: NoteOnsets | ReportAlarms) -> None:
         is_able = self.consensus.stale_since is None and self.consensus.problem not in READ_ONLY

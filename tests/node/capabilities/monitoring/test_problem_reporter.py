@@ -67,6 +67,13 @@ async def test_rate_and_size_are_limited(autojump_clock: MockClock) -> None:
             replica.apply(command)
 
 
+async def test_restart_does_not_write_a_changed_number_sooner(autojump_clock: MockClock) -> None:
+    replica = ReportedTo()
+    for seconds, writes in ((60, 1), (60, 1), (WRITES_SPAN + 60, 2)):
+        await replica.run(seconds, lambda: [f"off by {replica.now} ms"])
+        assert len(replica.submitted) == writes
+
+
 async def test_living_host_without_a_connection_is_reported_if_that_lasts(autojump_clock: MockClock) -> None:
     replica = ReportedTo()
     for status, seconds, found in (("dead", 60, []), ("alive", 11, []), ("alive", 16, [2]), ("alive", 6, [2])):
