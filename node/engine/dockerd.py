@@ -155,6 +155,8 @@ class DockerEngine:
         """For registries: one that hangs must not take the threads of other calls."""
         self._folder_searches = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For searches of folders, which hang on a network file system whose server is away."""
+        self._shutdowns = trio.CapacityLimiter(1)
+        """For the shutdown record: a hanging data disk must not take the threads of other calls."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
@@ -189,7 +191,7 @@ class DockerEngine:
 
     async def note_shutdown(self) -> None:
         """Record that all containers are being stopped, so that their exits count as inherited."""
-        await self._call(lambda _: self._restarts.note_shutdown())
+        await trio.to_thread.run_sync(self._restarts.note_shutdown, limiter=self._shutdowns, abandon_on_cancel=True)
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers have a live process, without calling Docker."""

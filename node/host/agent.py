@@ -105,6 +105,8 @@ REMOVE_ROUNDS = 3
 """How many times `remove_all` tries to remove the remaining containers."""
 LAST_STEPS_TIMEOUT = 60.0
 """Seconds that `remove_all` and a fenced host wait for steps that are under way."""
+NOTE_SHUTDOWN_TIMEOUT = 2.0
+"""Seconds that a fenced host waits for its shutdown record to be written before it stops containers."""
 
 log = logging.getLogger("corral.agent")
 
@@ -375,7 +377,8 @@ class Agent:
     async def _stop_all(self, nursery: trio.Nursery) -> float:
         """Run one round of a fenced host; return how long to wait for the next."""
         memory, containers, now = self._memory, await self._list(), self._now_ms()
-        await self._engine.note_shutdown()  # A job that exits with 0 on its stop signal has not completed.
+        with trio.move_on_after(NOTE_SHUTDOWN_TIMEOUT):
+            await self._engine.note_shutdown()  # A job that exits with 0 on its stop signal has not completed.
         plan = plan_fenced(self._consensus.state, containers, memory, now)
         is_running = any(one.status == "running" for one in pick_own(self._consensus.state, containers))
         self._is_halted = not (is_running or self._may_be_starting(memory))

@@ -17,7 +17,7 @@ import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION as NEWEST
 from msgspec.structs import FieldInfo
 
-from node.engine.dockerd import DockerEngine, choose_api
+from node.engine.dockerd import CALLS_AT_ONCE, DockerEngine, choose_api
 from node.engine.inspecting import parse_created_container
 from node.engine.networks import MTU_OPTION
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
@@ -397,6 +397,23 @@ async def test_calls_to_an_engine_that_is_away_leave_no_socket_open(tmp_path: Pa
         errors.append(caught.value)  # As if the garbage collector had not come by yet.
     assert {error.code for error in errors} == {"unavailable"}
     assert len(os.listdir("/proc/self/fd")) <= before
+
+
+@pytest.mark.tier(2)
+async def test_shutdown_records_on_a_hanging_disk_leave_threads_for_other_calls(
+    engine: DockerEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    disk_is_back = Event()
+    monkeypatch.setattr("node.engine.restarts.write_private", lambda path, content: disk_is_back.wait())
+    use(engine, FakeClient())
+    try:
+        for _ in range(CALLS_AT_ONCE):
+            with trio.move_on_after(0.01):
+                await engine.note_shutdown()
+        with trio.fail_after(10):
+            await engine.list_containers()
+    finally:
+        disk_is_back.set()
 
 
 async def test_nothing_is_started_on_an_engine_that_takes_no_new_connections(tmp_path: Path) -> None:

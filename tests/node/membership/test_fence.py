@@ -148,6 +148,17 @@ async def test_job_that_a_fence_has_interrupted_is_no_success_when_the_fence_end
         assert [(row.seen.status, row.seen.exit_code) for row in host.rows()] == [("exited", None)]
 
 
+async def test_fenced_host_stops_its_containers_while_its_data_disk_hangs(autojump_clock: MockClock) -> None:
+    is_fenced = False
+    async with one_host(is_fenced=lambda: is_fenced) as host:
+        await host.create_service(2)
+        await until(lambda: host.are_running(2))
+        host.engine.hanging = frozenset({"note_shutdown"})
+        is_fenced = True
+        host.agent.wakeup.set()
+        await until(lambda: all(each.status == "exited" for each in host.held()), STOP_TIMEOUT / 2)
+
+
 class StuckEngine(MemoryEngine):
     """An engine whose containers cannot be stopped, as with a hanging NFS mount."""
 
