@@ -110,7 +110,7 @@ class Stop(AgentStep):
     after: float = 0.0
     """Seconds to wait first."""
     is_urgent: bool = False
-    """Whether the stop begins at once, however many other steps are running."""
+    """Whether the stop bypasses the agent's limit on parallel steps. The engine has a higher limit of its own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
