@@ -50,6 +50,8 @@ class RestartDetector:
         self._path, self._host_root = path, host_root
         self._lock = threading.Lock()
         self._known: _Incarnation | None = None
+        self._is_saved = True
+        """Whether the file has `_known`."""
         with suppress(OSError, msgspec.MsgspecError):
             self._known = msgspec.json.decode(path.read_bytes(), type=_Incarnation)
 
@@ -69,15 +71,17 @@ class RestartDetector:
     def note_shutdown(self) -> None:
         """Make the next `refresh` find a restart of Docker, even if another daemon calls it."""
         with self._lock:
-            if self._known != _ENDED:
+            if self._known != _ENDED or not self._is_saved:
                 self._known = _ENDED
                 self._save()
 
     def _save(self) -> None:
         try:
             write_private(self._path, msgspec.json.encode(self._known))
+            self._is_saved = True
         except OSError as error:
-            log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
+            self._is_saved = False
+            log.warning("a restart or stop of Docker cannot be recorded, so a job may count as failed: %s", error)
 
 
 def _read_incarnation(client: docker.APIClient, host_root: Path) -> tuple[str, float]:

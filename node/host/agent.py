@@ -106,7 +106,7 @@ REMOVE_ROUNDS = 3
 LAST_STEPS_TIMEOUT = 60.0
 """Seconds that `remove_all` and a fenced host wait for steps that are under way."""
 NOTE_SHUTDOWN_TIMEOUT = 2.0
-"""Seconds that a fenced host waits for its shutdown record to be written before it stops containers."""
+"""Seconds that a round of a fenced host waits for its shutdown record, since the disk may hang."""
 
 log = logging.getLogger("corral.agent")
 
@@ -377,12 +377,13 @@ class Agent:
     async def _stop_all(self, nursery: trio.Nursery) -> float:
         """Run one round of a fenced host; return how long to wait for the next."""
         memory, containers, now = self._memory, await self._list(), self._now_ms()
-        with trio.move_on_after(NOTE_SHUTDOWN_TIMEOUT):
-            await self._engine.note_shutdown()  # A job that exits with 0 on its stop signal has not completed.
         plan = plan_fenced(self._consensus.state, containers, memory, now)
         is_running = any(one.status == "running" for one in pick_own(self._consensus.state, containers))
         self._is_halted = not (is_running or self._may_be_starting(memory))
         self._begin(nursery, plan.actions)
+        # A job may have exited with 0 on an earlier stop, as for a backup, whose restart the fence now prevents.
+        with trio.move_on_after(NOTE_SHUTDOWN_TIMEOUT):
+            await self._engine.note_shutdown()
         return _seconds_until_next_round(plan, now)
 
     def _may_be_starting(self, memory: AgentMemory) -> bool:

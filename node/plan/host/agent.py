@@ -53,7 +53,7 @@ from node.plan.host.stop_delays import StopDelays
 from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
-from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
+from node.state.jobs import awaits_attach, has_ended, is_job, runs_once, should_restart
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import UNTRACKED_VOLUME_WARNING, limit_anonymous_volumes
 from node.state.resources.volume_claims import hold_applies
@@ -227,12 +227,14 @@ def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemo
 
     The plan stops all of Corral's running containers, and removes none of them. Each gets at most STOP_TIMEOUT,
     whatever its grace period: a server that drains its sessions goes on acknowledging writes, and those are lost.
+    Run-once containers are killed at once, so that none exits with 0 on its stop signal and counts as completed.
     """
     actions = _Actions(memory, now, may_run=False)
+    jobs = {row.uuid for row in state.containers.values() if runs_once(row.launch)}
     for one in pick_own(state, have):
         if one.status == "running":
             key, why = one.external_id, f"{one.given_name} is on a fenced host"
-            timeout = min(stop_timeout_of(one), STOP_TIMEOUT)
+            timeout = 0 if one.uuid in jobs else min(stop_timeout_of(one), STOP_TIMEOUT)
             actions.take(Stop(key=key, external_id=one.external_id, timeout=timeout, is_urgent=True, why=why))
     return actions.plan((), (), frozenset())
 

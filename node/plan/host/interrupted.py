@@ -13,7 +13,7 @@ from node.model import Container, State
 from node.ports import EngineContainer
 from node.state.jobs import runs_once
 
-INTERRUPTED = "was stopped by a shutdown of Docker or its host"
+INTERRUPTED = "was stopped by a shutdown of Docker or its host, or its host was fenced"
 
 
 class CleanExit(NamedTuple):

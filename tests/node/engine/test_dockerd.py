@@ -399,6 +399,15 @@ async def test_calls_to_an_engine_that_is_away_leave_no_socket_open(tmp_path: Pa
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
+async def test_shutdown_record_that_could_not_be_written_is_written_by_the_next_call(tmp_path: Path) -> None:
+    engine = DockerEngine(CLUSTER, resolv_dir=tmp_path / "resolv")
+    (record := tmp_path / "docker-start").mkdir()  # It cannot be replaced by a file.
+    await engine.note_shutdown()
+    record.rmdir()
+    await engine.note_shutdown()
+    assert record.is_file()
+
+
 @pytest.mark.tier(2)
 async def test_shutdown_records_on_a_hanging_disk_leave_threads_for_other_calls(
     engine: DockerEngine, monkeypatch: pytest.MonkeyPatch

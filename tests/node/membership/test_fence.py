@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from node.commands import RemoveHost, RemoveService, RestartContainer
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
-from node.host.agent import LAST_STEPS_TIMEOUT, MAX_ROUND_INTERVAL, Agent
+from node.host.agent import LAST_STEPS_TIMEOUT, MAX_ROUND_INTERVAL, NOTE_SHUTDOWN_TIMEOUT, Agent
 from node.membership.fence import Fence
 from node.model.cluster import ClusterRecovery
 from node.peers.link import REFUSAL, WRONG_ENVIRONMENT
@@ -136,27 +136,35 @@ async def test_no_step_from_before_the_fence_starts_a_container(autojump_clock: 
         assert {(each.external_id, each.started) for each in host.held()} == runs
 
 
-async def test_job_that_a_fence_has_interrupted_is_no_success_when_the_fence_ends(autojump_clock: MockClock) -> None:
+async def test_job_that_was_stopped_before_a_fence_is_no_success_when_the_fence_ends(autojump_clock: MockClock) -> None:
     is_fenced = False
     async with one_host(is_fenced=lambda: is_fenced) as host:
         await host.create_service(launch=launch(labels={START_ONCE: "true"}))
         await until(lambda: host.are_running(1))
+        await trio.sleep(5)
         is_fenced = True
+        host.engine.exit(host.held()[0].external_id, 0)
         await until(lambda: host.agent.part.why_not_halted() is None, 2 * MAX_ROUND_INTERVAL)
         is_fenced = False
         await trio.sleep(3 * MAX_ROUND_INTERVAL)
         assert [(row.seen.status, row.seen.exit_code) for row in host.rows()] == [("exited", None)]
 
 
-async def test_fenced_host_stops_its_containers_while_its_data_disk_hangs(autojump_clock: MockClock) -> None:
+@pytest.mark.parametrize("hanging", [(), ("note_shutdown",)])
+async def test_fenced_host_kills_jobs_and_stops_the_rest_without_waiting_for_its_shutdown_record(
+    autojump_clock: MockClock, hanging: tuple[str, ...]
+) -> None:
     is_fenced = False
     async with one_host(is_fenced=lambda: is_fenced) as host:
-        await host.create_service(2)
+        await host.create_service(name="db")
+        await host.create_service(name="job", launch=launch(labels={START_ONCE: "true"}))
         await until(lambda: host.are_running(2))
-        host.engine.hanging = frozenset({"note_shutdown"})
-        is_fenced = True
+        host.engine.hanging, is_fenced = frozenset(hanging), True
         host.agent.wakeup.set()
-        await until(lambda: all(each.status == "exited" for each in host.held()), STOP_TIMEOUT / 2)
+        await until(lambda: all(each.status == "exited" for each in host.held()), NOTE_SHUTDOWN_TIMEOUT / 2)
+        exit_codes = {each.uuid: each.exit_code for each in host.held()}
+        assert [exit_codes[row.uuid] for row in host.rows()] == [0, 137]
+        await until(lambda: host.agent.part.why_not_halted() is None)
 
 
 class StuckEngine(MemoryEngine):
