@@ -5,15 +5,19 @@ quote any data, so it is logged only for Corral's own errors and the operating s
 type alone. Tracebacks contain no exception messages at all.
 """
 
+import atexit
 import errno
 import json
 import logging
 import re
+import signal
 import sys
 import threading
 import time
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
+from queue import SimpleQueue
 from traceback import format_tb
 from types import TracebackType
 from typing import Literal, NamedTuple
@@ -22,6 +26,7 @@ import msgspec
 
 from node.config import replace_program_name
 from node.installation.layout import installed_by
+from node.installation.startup_signals import STOP_SIGNALS
 
 Format = Literal["text", "json"]
 
@@ -38,6 +43,10 @@ MAX_VALUE = 200
 """Maximum characters of each argument kept in a `RecentLine`."""
 MAX_TRACE = 4000
 """Maximum characters of the traceback kept in a `RecentLine`, counted from its end."""
+WRITE_TIMEOUT = 1.0
+"""Seconds that a logging thread waits for its line to be written."""
+MAX_QUEUED_LINES = 2000
+"""Number of lines that `ThreadedStream` keeps while a write hangs."""
 _SAFE_PACKAGES = frozenset({"node", "protocol", "dns", "builtins", "ssl", "socket"})
 """Packages whose exceptions are logged with their text; of Python's own exceptions, only OSError and its subclasses."""
 _PATH = re.compile(r"at `(\$[\w.\[\]]*)`$")
@@ -176,9 +185,58 @@ def _value_of(value: object) -> object:
 RECENT = RecentLines()
 
 
+class ThreadedStream:
+    """The stream of a log handler that does not hang with its output, such as a file on a failing disk or a full pipe.
+
+    A stalled event loop could not even fence the host. So a thread does the writing, and `write` waits for it for at
+    most WRITE_TIMEOUT: unlike with a plain QueueHandler, a crash loses no line as long as the output works. Until that
+    thread has caught up, further lines are queued without waiting, and those that do not fit are dropped and counted.
+
+    Calls of `write` must not overlap, which the handler's lock ensures.
+    """
+
+    def __init__(self, descriptor: int) -> None:
+        # A file object of its own: Python aborts at exit if a blocked thread holds the lock of sys.stderr.
+        self._output = open(descriptor, "w", errors="backslashreplace", closefd=False)  # noqa: SIM115
+        self._queue = SimpleQueue[tuple[str, threading.Event]]()
+        self._latest: threading.Event | None = None
+        """Set once the latest line is written."""
+        self._dropped = 0
+        # The thread inherits this mask, so that it cannot take a signal that `hold_signals` keeps across an exec.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+        threading.Thread(target=self._write_queued, name="log", daemon=True).start()
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        atexit.register(self._wait)
+
+    def write(self, line: str, /) -> None:
+        if self._queue.qsize() >= MAX_QUEUED_LINES:
+            self._dropped += 1
+            return
+        has_caught_up = self._latest is None or self._latest.is_set()
+        self._latest = threading.Event()
+        self._queue.put((line, self._latest))
+        if has_caught_up:
+            self._wait()
+
+    def _wait(self) -> None:
+        if self._latest is not None:
+            self._latest.wait(WRITE_TIMEOUT)
+
+    def _write_queued(self) -> None:
+        while True:
+            line, written = self._queue.get()
+            with suppress(OSError):  # The disk is full or the output is closed: there is nowhere to say so.
+                self._output.write(line)
+                self._output.flush()
+            if self._dropped and self._queue.empty():
+                dropped, self._dropped = self._dropped, 0
+                log.error("%d lines of this log were dropped because its output was blocked", dropped)
+            written.set()
+
+
 def set_up(form: Format, *, level: str = "INFO") -> None:
     """Configure logging to standard error and to RECENT, and route uncaught exceptions through the log."""
-    handler = logging.StreamHandler(sys.stderr)
+    handler = logging.StreamHandler(ThreadedStream(sys.stderr.fileno()))
     handler.setFormatter(JsonFormatter() if form == "json" else TextFormatter())
     logging.basicConfig(level=level, handlers=[handler, RECENT], force=True)
     for library in ("urllib3", "docker", "pyroute2"):

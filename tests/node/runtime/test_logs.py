@@ -6,14 +6,25 @@ import logging
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from itertools import islice
 from pathlib import Path
+from subprocess import PIPE, Popen
 from typing import Literal
 
 import msgspec
 import pytest
 
 from node.ports import EngineError
-from node.runtime.logs import MAX_ERRORS, JsonFormatter, TextFormatter, describe_error, set_up, trace_error
+from node.runtime.logs import (
+    MAX_ERRORS,
+    MAX_QUEUED_LINES,
+    JsonFormatter,
+    TextFormatter,
+    describe_error,
+    set_up,
+    trace_error,
+)
 
 SECRET = "hunter2"
 
@@ -151,16 +162,56 @@ def end_thread() -> None:
 
 @pytest.mark.parametrize("fail", [end_process, end_thread, Finalized])
 def test_secret_in_an_error_that_nobody_caught_is_not_logged(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], fail: Callable[[], object]
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], fail: Callable[[], object]
 ) -> None:
     for place, name in ((sys, "excepthook"), (threading, "excepthook"), (sys, "unraisablehook")):
         monkeypatch.setattr(place, name, getattr(place, name))
     monkeypatch.setattr(logging.getLogger(), "handlers", [])
     set_up("text")
     fail()
-    logged = capsys.readouterr().err
+    logged = capfd.readouterr().err
     assert "raise_text" in logged
     assert SECRET not in logged
+
+
+BLOCKED_LOGGER = """
+import logging, sys
+from node.runtime.logs import MAX_QUEUED_LINES, set_up
+
+set_up("text")
+logging.warning("%s", "x" * 2**21)  # More than a pipe holds.
+for number in range(MAX_QUEUED_LINES + 5):
+    logging.warning("%d", number)
+print("logged", flush=True)
+sys.stdin.read()
+"""
+
+
+@contextmanager
+def blocked_logger() -> Iterator[Popen[str]]:
+    """Run a process that logs to a pipe which nobody reads; it exits when its input ends, or is killed after 60 s."""
+    argv = ["timeout", "--signal=KILL", "60", sys.executable, "-c", BLOCKED_LOGGER]
+    with Popen(argv, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "logged\n"
+        yield process
+
+
+@pytest.mark.tier(2)
+def test_blocked_output_gets_the_queued_lines_later_and_the_number_of_dropped_ones() -> None:
+    with blocked_logger() as process:
+        assert process.stderr is not None
+        _, *queued, last = islice(process.stderr, MAX_QUEUED_LINES + 2)
+    assert [int(line.split()[-1]) for line in queued] == list(range(MAX_QUEUED_LINES))
+    assert ": 5 lines of this log were dropped" in last
+
+
+@pytest.mark.tier(2)
+def test_process_exits_cleanly_while_its_output_is_blocked() -> None:
+    with blocked_logger() as process:
+        assert process.stdin is not None
+        process.stdin.close()
+        assert process.wait() == 0
 
 
 ROOT = Path(__file__).resolve().parents[3] / "node"
