@@ -244,7 +244,7 @@ class Agent:
             steps.cancel_scope.cancel()
         if any(one.busy and issubclass(one.busy, Launch) for one in self._memory.attempts.values()):
             self._abandoned_until = trio.current_time() + LAST_STEPS_TIMEOUT
-        self._memory = AgentMemory()
+        self._memory, self._successes = AgentMemory(), frozenset()
 
     def report_again(self) -> None:
         """Resend every container status that differs from the state.

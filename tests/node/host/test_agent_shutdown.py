@@ -45,6 +45,7 @@ class JobHost:
         job = launch(labels={START_ONCE: "true"}, restart_policy=policy)
         self.replica = Replica(resolved(planned(with_service(with_stack(grown(1)), scale=1, launch=job))))
         self.engine = StoppingEngine(self.replica.now_ms)
+        self.is_fenced = False
 
     @property
     def seen(self) -> ContainerStatus:
@@ -57,7 +58,8 @@ class JobHost:
     @asynccontextmanager
     async def agent(self) -> AsyncIterator[Agent]:
         """Run a new agent, and let it settle before and after the block."""
-        agent = Agent(node_id(1), cast(Consensus, self.replica), self.engine, now_ms=self.replica.now_ms)
+        consensus = cast(Consensus, self.replica)
+        agent = Agent(node_id(1), consensus, self.engine, now_ms=self.replica.now_ms, is_fenced=lambda: self.is_fenced)
         async with trio.open_nursery() as nursery:
             await nursery.start(agent.run)
             await trio.sleep(40)

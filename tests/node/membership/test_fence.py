@@ -24,6 +24,7 @@ from tests.fakes.consensus import run_here
 from tests.fakes.states import done, found, grown, launch, node_id, resolved, with_service, with_stack
 from tests.node.host.test_agent import labels_of, one_host, until
 from tests.node.host.test_agent_return import Returning
+from tests.node.host.test_agent_shutdown import FAILED, JobHost
 from tests.node.plan.leader.services.test_lifecycle import planned
 
 RECOVERY = ClusterRecovery(generation=100, founder=node_id(2), given_up={node_id(1): "h1"})
@@ -136,18 +137,16 @@ async def test_no_step_from_before_the_fence_starts_a_container(autojump_clock: 
         assert {(each.external_id, each.started) for each in host.held()} == runs
 
 
-async def test_job_that_was_stopped_before_a_fence_is_no_success_when_the_fence_ends(autojump_clock: MockClock) -> None:
-    is_fenced = False
-    async with one_host(is_fenced=lambda: is_fenced) as host:
-        await host.create_service(launch=launch(labels={START_ONCE: "true"}))
-        await until(lambda: host.are_running(1))
+async def test_job_that_was_stopped_on_a_cut_off_host_is_no_success_after_its_fence(autojump_clock: MockClock) -> None:
+    host = JobHost("no")
+    async with host.agent():
+        host.replica.leaderless_since = 1
+        host.exit()  # As for a backup, which cannot be reported.
         await trio.sleep(5)
-        is_fenced = True
-        host.engine.exit(host.held()[0].external_id, 0)
-        await until(lambda: host.agent.part.why_not_halted() is None, 2 * MAX_ROUND_INTERVAL)
-        is_fenced = False
-        await trio.sleep(3 * MAX_ROUND_INTERVAL)
-        assert [(row.seen.status, row.seen.exit_code) for row in host.rows()] == [("exited", None)]
+        host.is_fenced = True
+        await trio.sleep(2 * MAX_ROUND_INTERVAL)
+        host.is_fenced, host.replica.leaderless_since = False, None
+    assert host.outcome == FAILED
 
 
 @pytest.mark.parametrize("hanging", [(), ("note_shutdown",)])
