@@ -81,7 +81,7 @@ class RestartDetector:
             self._is_saved = True
         except OSError as error:
             self._is_saved = False
-            log.warning("a restart or stop of Docker cannot be recorded, so the outcome of a job may be misreported: %s", error)
+            log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
 
 
 def _read_incarnation(client: docker.APIClient, host_root: Path) -> tuple[str, float]:

@@ -68,7 +68,7 @@ from node.plan.host.agent_steps import (
     pruned,
     stop_timeout_of,
 )
-from node.plan.host.interrupted import CleanExit, unreported_exits, with_verdicts
+from node.plan.host.interrupted import CleanExit, displaced_exits, unreported_exits, with_verdicts
 from node.ports import Engine, EngineContainer, EngineError, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
@@ -364,14 +364,15 @@ class Agent:
         return _seconds_until_next_round(plan, now) if has_caught_up else CATCH_UP_POLL
 
     async def _judge_exits(self, state: State, containers: tuple[EngineContainer, ...]) -> tuple[EngineContainer, ...]:
-        """Return `containers` without the exit codes of the run-once containers that a shutdown has interrupted.
+        """Return `containers` without the exit codes of the run-once containers that were interrupted.
 
         Raises EngineError if there is a new exit while Docker is stopping, so that it is judged when Docker is back.
         """
         exits = unreported_exits(state, containers)
         self._successes &= exits
         if new := exits - self._successes:
-            self._successes |= new.difference((await self._engine.inherited_exits()).items())
+            inherited = await self._engine.inherited_exits()
+            self._successes |= new.difference(inherited.items(), displaced_exits(state, containers))
         return with_verdicts(state, containers, self._successes)
 
     async def _stop_all(self, nursery: trio.Nursery) -> float:

@@ -1,7 +1,8 @@
-"""Detects run-once containers that a shutdown of Docker or of the host, or a fence, has interrupted.
+"""Detects run-once containers that were interrupted: by a shutdown of Docker or of the host, a fence, or the agent.
 
 Many programs exit with 0 on SIGTERM, and Docker does not record why a container has exited. So an exit with 0 is a
-success only if the agent has seen it before Docker went down. Otherwise its exit code counts as unknown.
+success only if the agent has seen it before Docker went down, and had no reason of its own to stop the container.
+Otherwise its exit code counts as unknown.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -10,10 +11,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from node.model import Container, State
+from node.plan.host.shared_namespaces import shared_namespaces_of
 from node.ports import EngineContainer
 from node.state.jobs import runs_once
 
-INTERRUPTED = "was stopped by a shutdown of Docker or its host, or its host was fenced"
+INTERRUPTED = "was interrupted, for example by a shutdown of Docker or its host"
 
 
 class CleanExit(NamedTuple):
@@ -26,6 +28,22 @@ class CleanExit(NamedTuple):
 def unreported_exits(state: State, have: Sequence[EngineContainer]) -> frozenset[CleanExit]:
     """Return the exits with 0 of run-once containers in `have` for which the state has no verdict yet."""
     return frozenset(each for each, row, there in _clean_exits(state, have) if not _is_reported(row, there))
+
+
+def displaced_exits(state: State, have: Sequence[EngineContainer]) -> frozenset[CleanExit]:
+    """Return the exits with 0 of run-once containers whose shared network or volumes have changed since their start.
+
+    The agent stops such a container without a request in the state, which would mark the exit as planned.
+    """
+    known = {one.uuid: one for one in have}
+    units = {row.deployment_unit for _, row, _ in _clean_exits(state, have)}
+    rows = {row.uuid: row for row in state.containers.values() if row.deployment_unit in units}
+    sharing = shared_namespaces_of(rows, known)
+    return frozenset(
+        each
+        for each, row, there in _clean_exits(state, have)
+        if (shared := sharing.get(row.uuid)) and (not shared.fits(there) or shared.has_newer_network(there))
+    )
 
 
 def with_verdicts(

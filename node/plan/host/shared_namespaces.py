@@ -50,11 +50,11 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
 
         This happens when `owner` restarts after `there` has started, because the restart makes a new network namespace.
         """
-        return (
-            self.network is not None
-            and self.network.status == there.status == "running"
-            and (there.started or 0) < (self.network.started or 0)
-        )
+        return there.status == "running" and self.may_start and self.has_newer_network(there)
+
+    def has_newer_network(self, there: EngineContainer) -> bool:
+        """Whether `owner` has started after `there`, whether or not they still run."""
+        return self.network is not None and (there.started or 0) < (self.network.started or 0)
 
 
 def shared_namespaces_of(

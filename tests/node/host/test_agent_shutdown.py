@@ -6,12 +6,13 @@ from typing import cast
 
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import CATCH_UP_WITH_LEADER, Agent
-from node.model import ContainerStatus
+from node.model import ContainerStatus, Sidekick
 from node.plan.host.agent import ENDED_UNSEEN
 from node.plan.host.interrupted import INTERRUPTED
 from node.ports import EngineError
@@ -31,6 +32,11 @@ class StoppingEngine(MemoryEngine):
     """Like Docker, it still lists its containers while it shuts down."""
 
     is_stopping = False
+    start_takes = 0.0
+
+    async def start(self, external_id: str) -> None:
+        await trio.sleep(self.start_takes)
+        await super().start(external_id)
 
     async def inherited_exits(self) -> Mapping[str, int]:
         if self.is_stopping:
@@ -41,9 +47,14 @@ class StoppingEngine(MemoryEngine):
 class JobHost:
     """A host with one job, whose agent a test starts and stops."""
 
-    def __init__(self, policy: str) -> None:
-        job = launch(labels={START_ONCE: "true"}, restart_policy=policy)
-        self.replica = Replica(resolved(planned(with_service(with_stack(grown(1)), scale=1, launch=job))))
+    def __init__(self, policy: str, *, has_vpn: bool = False) -> None:
+        """With `has_vpn`, the job shares the network of a sidekick."""
+        job, sidekicks = launch(labels={START_ONCE: "true"}, restart_policy=policy), list[Sidekick]()
+        if has_vpn:
+            job = replace(job, network_mode="container", network_launch_config="vpn")
+            sidekicks.append(Sidekick(name="vpn", launch=launch()))
+        state = with_service(with_stack(grown(1)), scale=1, launch=job, sidekicks=tuple(sidekicks))
+        self.replica = Replica(resolved(planned(state)))
         self.engine = StoppingEngine(self.replica.now_ms)
         self.is_fenced = False
 
@@ -163,3 +174,23 @@ async def test_replica_that_lacks_the_success_after_a_reboot_does_not_run_the_jo
         host.replica.restore(latest)
         host.replica.is_current = True
     assert host.outcome == SUCCEEDED
+
+
+@pytest.mark.parametrize("change", ["none", "restarted", "replaced"])
+async def test_job_that_the_agent_stops_for_a_change_of_its_network_is_no_success(
+    autojump_clock: MockClock, change: str
+) -> None:
+    host, exit_codes = JobHost("no", has_vpn=True), set[int | None]()
+    host.replica.listeners.append(lambda state, changes: exit_codes.add(host.seen.exit_code))
+    async with host.agent():
+        host.engine.start_takes = 5
+        host.replica.now += 60_000
+        vpn = host.replica.state.containers[2].seen.external_id or ""
+        if change == "restarted":
+            host.engine.exit(vpn, 1)
+        elif change == "replaced":
+            await host.engine.remove(vpn)
+        else:
+            host.exit()
+    assert host.outcome != ("running", None, 1)
+    assert (0 in exit_codes) == (change == "none")
