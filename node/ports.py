@@ -408,7 +408,10 @@ class Engine(Protocol):
         """
 
     async def note_shutdown(self) -> None:
-        """Treat all exits until the next `start` or `inherited_exits` as if the engine had restarted after them."""
+        """Treat all exits until the next `start` or `inherited_exits` as if the engine had restarted after them.
+
+        This outlasts a restart of the daemon. Raises OSError if it cannot be recorded.
+        """
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers are running.

@@ -50,8 +50,6 @@ class RestartDetector:
         self._path, self._host_root = path, host_root
         self._lock = threading.Lock()
         self._known: _Incarnation | None = None
-        self._is_saved = True
-        """Whether the file has `_known`."""
         with suppress(OSError, msgspec.MsgspecError):
             self._known = msgspec.json.decode(path.read_bytes(), type=_Incarnation)
 
@@ -65,23 +63,17 @@ class RestartDetector:
             if self._known is None or self._known.id != current:
                 exits = {each: at for each, at in _clean_exits(client) if self._known or at < started}
                 self._known = _Incarnation(current, exits)
-                self._save()
+                try:
+                    write_private(self._path, msgspec.json.encode(self._known))
+                except OSError as error:
+                    log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
             return self._known.inherited_exits
 
     def note_shutdown(self) -> None:
-        """Make the next `refresh` find a restart of Docker, even if another daemon calls it."""
+        """Make the next `refresh` find a restart of Docker, even if another daemon calls it; or raise OSError."""
         with self._lock:
-            if self._known != _ENDED or not self._is_saved:
-                self._known = _ENDED
-                self._save()
-
-    def _save(self) -> None:
-        try:
-            write_private(self._path, msgspec.json.encode(self._known))
-            self._is_saved = True
-        except OSError as error:
-            self._is_saved = False
-            log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
+            write_private(self._path, msgspec.json.encode(_ENDED))
+            self._known = _ENDED
 
 
 def _read_incarnation(client: docker.APIClient, host_root: Path) -> tuple[str, float]:

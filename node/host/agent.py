@@ -105,8 +105,6 @@ REMOVE_ROUNDS = 3
 """How many times `remove_all` tries to remove the remaining containers."""
 LAST_STEPS_TIMEOUT = 60.0
 """Seconds that `remove_all` and a fenced host wait for steps that are under way."""
-NOTE_SHUTDOWN_TIMEOUT = 2.0
-"""Seconds that a round of a fenced host waits for its shutdown record, since the disk may hang."""
 
 log = logging.getLogger("corral.agent")
 
@@ -244,7 +242,8 @@ class Agent:
             steps.cancel_scope.cancel()
         if any(one.busy and issubclass(one.busy, Launch) for one in self._memory.attempts.values()):
             self._abandoned_until = trio.current_time() + LAST_STEPS_TIMEOUT
-        self._memory, self._successes = AgentMemory(), frozenset()
+        self._memory = AgentMemory()
+        self._successes = frozenset()  # Judged again: the Quiescer may have recorded them as interrupted since.
 
     def report_again(self) -> None:
         """Resend every container status that differs from the state.
@@ -382,9 +381,6 @@ class Agent:
         is_running = any(one.status == "running" for one in pick_own(self._consensus.state, containers))
         self._is_halted = not (is_running or self._may_be_starting(memory))
         self._begin(nursery, plan.actions)
-        # A job may have exited with 0 on an earlier stop, as for a backup, whose restart the fence now prevents.
-        with trio.move_on_after(NOTE_SHUTDOWN_TIMEOUT):
-            await self._engine.note_shutdown()
         return _seconds_until_next_round(plan, now)
 
     def _may_be_starting(self, memory: AgentMemory) -> bool:

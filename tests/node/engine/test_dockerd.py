@@ -399,13 +399,11 @@ async def test_calls_to_an_engine_that_is_away_leave_no_socket_open(tmp_path: Pa
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
-async def test_shutdown_record_that_could_not_be_written_is_written_by_the_next_call(tmp_path: Path) -> None:
+async def test_shutdown_that_cannot_be_recorded_is_an_error(tmp_path: Path) -> None:
     engine = DockerEngine(CLUSTER, resolv_dir=tmp_path / "resolv")
-    (record := tmp_path / "docker-start").mkdir()  # It cannot be replaced by a file.
-    await engine.note_shutdown()
-    record.rmdir()
-    await engine.note_shutdown()
-    assert record.is_file()
+    (tmp_path / "docker-start").mkdir()
+    with pytest.raises(IsADirectoryError):
+        await engine.note_shutdown()
 
 
 @pytest.mark.tier(2)

@@ -104,10 +104,6 @@ class SharedEngine(MemoryEngine):
         await self._hang("list_containers")
         return tuple(one for one in await MemoryEngine.list_containers(self) if one.uuid)
 
-    async def note_shutdown(self) -> None:
-        await self._hang("note_shutdown")
-        await MemoryEngine.note_shutdown(self)
-
     async def _hang(self, call: str) -> None:
         while call in self.hanging:
             await trio.sleep(0.1)

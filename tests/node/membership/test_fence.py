@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from node.commands import RemoveHost, RemoveService, RestartContainer
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
-from node.host.agent import LAST_STEPS_TIMEOUT, MAX_ROUND_INTERVAL, NOTE_SHUTDOWN_TIMEOUT, Agent
+from node.host.agent import LAST_STEPS_TIMEOUT, MAX_ROUND_INTERVAL, Agent
 from node.membership.fence import Fence
 from node.model.cluster import ClusterRecovery
 from node.peers.link import REFUSAL, WRONG_ENVIRONMENT
@@ -144,26 +144,22 @@ async def test_job_that_was_stopped_on_a_cut_off_host_is_no_success_after_its_fe
         host.exit()  # As for a backup, which cannot be reported.
         await trio.sleep(5)
         host.is_fenced = True
+        await host.engine.note_shutdown()  # As the Quiescer does.
         await trio.sleep(2 * MAX_ROUND_INTERVAL)
         host.is_fenced, host.replica.leaderless_since = False, None
     assert host.outcome == FAILED
 
 
-@pytest.mark.parametrize("hanging", [(), ("note_shutdown",)])
-async def test_fenced_host_kills_jobs_and_stops_the_rest_without_waiting_for_its_shutdown_record(
-    autojump_clock: MockClock, hanging: tuple[str, ...]
-) -> None:
+async def test_fenced_host_kills_jobs_and_stops_the_rest(autojump_clock: MockClock) -> None:
     is_fenced = False
     async with one_host(is_fenced=lambda: is_fenced) as host:
         await host.create_service(name="db")
         await host.create_service(name="job", launch=launch(labels={START_ONCE: "true"}))
         await until(lambda: host.are_running(2))
-        host.engine.hanging, is_fenced = frozenset(hanging), True
-        host.agent.wakeup.set()
-        await until(lambda: all(each.status == "exited" for each in host.held()), NOTE_SHUTDOWN_TIMEOUT / 2)
+        is_fenced = True
+        await until(lambda: host.agent.part.why_not_halted() is None)
         exit_codes = {each.uuid: each.exit_code for each in host.held()}
         assert [exit_codes[row.uuid] for row in host.rows()] == [0, 137]
-        await until(lambda: host.agent.part.why_not_halted() is None)
 
 
 class StuckEngine(MemoryEngine):
