@@ -371,7 +371,7 @@ class Agent:
         self._successes &= exits
         if new := exits - self._successes:
             inherited = await self._engine.inherited_exits()
-            self._successes |= new.difference(inherited.items(), displaced_exits(state, containers))
+            self._successes |= new.difference(inherited.items(), displaced_exits(state, pick_own(state, containers)))
         return with_verdicts(state, containers, self._successes)
 
     async def _stop_all(self, nursery: trio.Nursery) -> float:

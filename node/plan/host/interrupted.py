@@ -33,7 +33,8 @@ def unreported_exits(state: State, have: Sequence[EngineContainer]) -> frozenset
 def displaced_exits(state: State, have: Sequence[EngineContainer]) -> frozenset[CleanExit]:
     """Return the exits with 0 of run-once containers whose shared network or volumes have changed since their start.
 
-    The agent stops such a container without a request in the state, which would mark the exit as planned.
+    The agent stops such a container without a request in the state, which would mark the exit as planned. `have`
+    must hold only Corral's own containers.
     """
     known = {one.uuid: one for one in have}
     units = {row.deployment_unit for _, row, _ in _clean_exits(state, have)}
@@ -42,7 +43,7 @@ def displaced_exits(state: State, have: Sequence[EngineContainer]) -> frozenset[
     return frozenset(
         each
         for each, row, there in _clean_exits(state, have)
-        if (shared := sharing.get(row.uuid)) and (not shared.fits(there) or shared.has_newer_network(there))
+        if (shared := sharing.get(row.uuid)) and (not shared.fits(there) or shared.had_lost_network(there))
     )
 
 

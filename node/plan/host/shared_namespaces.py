@@ -50,11 +50,15 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
 
         This happens when `owner` restarts after `there` has started, because the restart makes a new network namespace.
         """
-        return there.status == "running" and self.may_start and self.has_newer_network(there)
+        return (
+            self.network is not None
+            and self.network.status == there.status == "running"
+            and (there.started or 0) < (self.network.started or 0)
+        )
 
-    def has_newer_network(self, there: EngineContainer) -> bool:
-        """Whether `owner` has started after `there`, whether or not they still run."""
-        return self.network is not None and (there.started or 0) < (self.network.started or 0)
+    def had_lost_network(self, there: EngineContainer) -> bool:
+        """Whether the latest start of `owner` fell into the run of the exited container `there`."""
+        return self.network is not None and (there.started or 0) < (self.network.started or 0) <= (there.finished or 0)
 
 
 def shared_namespaces_of(

@@ -194,3 +194,14 @@ async def test_job_that_the_agent_stops_for_a_change_of_its_network_is_no_succes
             host.exit()
     assert host.outcome != ("running", None, 1)
     assert (0 in exit_codes) == (change == "none")
+
+
+async def test_job_that_has_ended_before_its_network_restarts_has_succeeded(autojump_clock: MockClock) -> None:
+    host = JobHost("on-failure", has_vpn=True)
+    await host.run_agent()
+    host.exit()
+    host.replica.now += 1000
+    host.engine.exit(vpn := host.replica.state.containers[2].seen.external_id or "", 1)
+    await host.engine.start(vpn)
+    await host.run_agent()
+    assert host.outcome == SUCCEEDED
