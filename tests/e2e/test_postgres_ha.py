@@ -60,16 +60,22 @@ class Database:
             (attachment,) = row["NetworkSettings"]["Networks"].values()
             with suppress(OSError), closing(http.client.HTTPConnection(kind)) as connection:
                 connection.sock = watch.run_inside(network, socket.socket)
-                connection.sock.settimeout(10)
+                connection.sock.settimeout(1)  # The kernel accepts at once, unless the container is gone.
                 connection.sock.connect((attachment["IPAddress"], CHECKS[kind][0]))
+                connection.sock.settimeout(10)
                 connection.request(method, path)
                 answer = connection.getresponse()
                 return answer.status, answer.read()
         return 0, b""
 
     def down(self, kind: str) -> frozenset[str]:
-        """Return the hosts whose member of this kind does not work."""
-        return frozenset(host for host in self.world.hosts if self.request(host, kind, CHECKS[kind][1])[0] != 200)
+        """Return the hosts whose member of this kind does not work.
+
+        All are asked at once: otherwise a slow failure could join the outages of two members into one sample.
+        """
+        with ThreadPoolExecutor(len(hosts := self.world.hosts)) as pool:
+            statuses = list(pool.map(lambda host: self.request(host, kind, CHECKS[kind][1])[0], hosts))
+        return frozenset(host for host, status in zip(hosts, statuses, strict=True) if status != 200)
 
     def wait_whole(self) -> str:
         """Wait until both standbys stream from the primary and one is synchronous, and return the primary's host."""
