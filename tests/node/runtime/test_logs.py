@@ -214,6 +214,22 @@ def test_process_exits_cleanly_while_its_output_is_blocked() -> None:
         assert process.wait() == 0
 
 
+@pytest.mark.tier(2)
+def test_thread_of_the_log_does_not_take_a_signal_that_the_main_thread_holds() -> None:
+    program = """
+import logging, os, signal
+from node.runtime.logs import set_up
+
+set_up("text")
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+os.kill(os.getpid(), signal.SIGTERM)
+logging.warning("the thread runs")
+assert signal.sigpending() == {signal.SIGTERM}
+"""
+    with Popen([sys.executable, "-c", program]) as process:
+        assert process.wait() == 0
+
+
 ROOT = Path(__file__).resolve().parents[3] / "node"
 BROAD = {"Exception", "BaseException", "MsgspecError", "ValidationError", "UNREADABLE", "_UNREADABLE"}
 """Exceptions that may come from any library."""
