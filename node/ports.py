@@ -183,6 +183,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     finished: int | None
     out_of_memory: bool = False
     """Whether the kernel has ended it because it used too much memory."""
+    was_stopped: bool = False
+    """Whether `Engine.stop` signalled this run, which has ended. Known only for run-once containers, but durably."""
     secrets_version: int = 0
     """The version of the container's SecretFiles; 0 if it has none, as after a reboot."""
     stop_timeout: int | None = None
@@ -405,12 +407,6 @@ class Engine(Protocol):
         """Return the `finished` of each container that exited with 0 before the engine's latest start, by its id.
 
         Raises EngineError if the engine is shutting down, even if it still answers other calls.
-        """
-
-    async def note_shutdown(self) -> None:
-        """Treat all exits until the next `start` or `inherited_exits` as if the engine had restarted after them.
-
-        This outlasts a restart of the daemon. Raises OSError if it cannot be recorded.
         """
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:

@@ -33,6 +33,7 @@ from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
 from node.engine.images import fetch_registry_digest, pull_image, verify_origin
 from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, parse_created_container
+from node.engine.job_stops import JobStops, is_run_once
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, explain_leaked_port, find_address_holder, remove_network
 from node.engine.processes import find_containers
@@ -144,6 +145,7 @@ class DockerEngine:
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
         self._identities = ImageIdentities(resolv_dir.with_name("image-ids"))
         self._restarts = RestartDetector(resolv_dir.with_name("docker-start"), host_root)
+        self._job_stops = JobStops(resolv_dir.with_name("job-stops"))
         self._second_servers = SecondServerGuard(self._call, cluster_id, host_root)
         self._log_limits = LogLimits()
         self._folders: tuple[docker.APIClient, list[str]] | None = None
@@ -155,8 +157,8 @@ class DockerEngine:
         """For registries: one that hangs must not take the threads of other calls."""
         self._folder_searches = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For searches of folders, which hang on a network file system whose server is away."""
-        self._shutdowns = trio.CapacityLimiter(1)
-        """For the shutdown record: a hanging data disk must not take the threads of other calls."""
+        self._stop_records = trio.CapacityLimiter(CALLS_AT_ONCE)
+        """For the records of stopped jobs: a hanging data disk must not take the threads that a fence needs."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
@@ -189,10 +191,6 @@ class DockerEngine:
         await self._check_not_stopping()  # First, because under systemd the next Docker may be the one that answers.
         return await self._call(self._restarts.refresh)
 
-    async def note_shutdown(self) -> None:
-        """Record that all containers are being stopped, so that their exits count as inherited."""
-        await trio.to_thread.run_sync(self._restarts.note_shutdown, limiter=self._shutdowns, abandon_on_cancel=True)
-
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers have a live process, without calling Docker."""
         return await trio.to_thread.run_sync(find_containers, frozenset(external_ids))
@@ -202,10 +200,10 @@ class DockerEngine:
         return await trio.to_thread.run_sync(self._cgroups.measure, external_ids)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
-        """List this cluster's containers. The first call also deletes resolv.conf files that none of them mounts."""
+        """List this cluster's containers. The first call also deletes the files of containers that are gone."""
         if not self._has_swept:
             # Before the first container is created: its file must not look like one that is left over.
-            await self._call(lambda client: _sweep(client, self._cluster_id, self._resolv_dir))
+            await self._call(lambda client: _sweep(client, self._cluster_id, self._resolv_dir, self._job_stops))
             self._has_swept = True
         listed, found = await self._call(lambda client: _list(client, self._cluster_id))
         self._cache = {external_id: known for external_id, known in self._cache.items() if external_id in listed}
@@ -219,7 +217,9 @@ class DockerEngine:
         if stale:
             self._touched.clear()
             inspected = await self._call(
-                lambda client: [inspect_container(client, each, self._secrets, self._contents) for each in stale]
+                lambda client: [
+                    inspect_container(client, each, self._secrets, self._contents, self._job_stops) for each in stale
+                ]
             )
             for container, unwritten in filter(None, inspected):
                 self._unwritten[container.external_id] = unwritten
@@ -363,7 +363,7 @@ class DockerEngine:
         """Stop a container, and kill it if it still runs after `timeout` seconds. A missing container is no error.
 
         With a timeout of 0 it gets only SIGKILL. Docker's stop sends the stop signal even then, and a quick program
-        exits with 0 on it.
+        exits with 0 on it. For that reason, a run-once container whose stop cannot be recorded is killed as well.
         """
 
         def kill(client: docker.APIClient) -> None:
@@ -372,7 +372,7 @@ class DockerEngine:
             client.stop(external_id, 0)
 
         try:
-            if timeout == 0:
+            if timeout == 0 or not await self._may_signal(external_id, timeout):
                 await self._call(kill, limiter=self._stops)
             elif timeout <= LONGEST_STOP_CALL:
                 await self._call(lambda client: client.stop(external_id, math.ceil(timeout)), limiter=self._stops)
@@ -382,6 +382,25 @@ class DockerEngine:
             if error.code != "not-found":
                 raise
         self._invalidate(external_id)
+
+    async def _may_signal(self, external_id: str, timeout: float) -> bool:
+        """Return whether a container may get its stop signal; a run-once one only after its run is recorded."""
+        found = await self._call(lambda client: client.inspect_container(external_id), limiter=self._stops)
+        if not is_run_once(found):
+            return True
+        if not found["State"]["Running"]:
+            return False  # The signal could reach a run that is just starting.
+        reason = "the disk does not respond"
+        with trio.move_on_after(timeout):
+            try:
+                record = self._job_stops.record
+                await trio.to_thread.run_sync(record, found, limiter=self._stop_records, abandon_on_cancel=True)
+            except OSError as error:
+                reason = str(error)
+            else:
+                return True
+        log.warning("%s is killed, because its stop cannot be recorded: %s", found["Name"].lstrip("/"), reason)
+        return False
 
     async def _exits_after_signal(self, external_id: str, timeout: float) -> bool:
         """Send a container its stop signal; return whether this run of it ends within `timeout` seconds."""
@@ -415,6 +434,7 @@ class DockerEngine:
             labels = found["Config"].get("Labels") or {}
             self._contents.remove_unwritten(client, anonymous_mounts(found), labels.get(NAME_LABEL, ""))
             _delete(self._resolv_conf_of(labels))
+            self._job_stops.forget(found["Id"])
 
         try:
             await self._call(remove)
@@ -723,9 +743,10 @@ def _list(client: docker.APIClient, cluster_id: str) -> tuple[dict[str, str], di
     return listed, {str(row["Id"]): parse_created_container(row) for row in rows if row["State"] == "created"}
 
 
-def _sweep(client: docker.APIClient, cluster_id: str, resolv_dir: Path) -> None:
-    """Delete the resolv.conf files that no container has mounted."""
+def _sweep(client: docker.APIClient, cluster_id: str, resolv_dir: Path, job_stops: JobStops) -> None:
+    """Delete the resolv.conf files that no container has mounted, and load the records of stopped jobs."""
     rows = client.containers(all=True, filters={"label": [f"{CLUSTER_LABEL}={cluster_id}"]})
+    job_stops.load({str(row["Id"]) for row in rows})
     mounted = {str(mount.get("Source")) for row in rows for mount in row.get("Mounts") or ()}
     for path in resolv_dir.glob("*.conf"):
         if str(path) not in mounted:

@@ -10,6 +10,7 @@ import docker
 import docker.errors
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
+from node.engine.job_stops import JobStops
 from node.engine.secret_folder import SecretFolder
 from node.engine.volumes import find_host_volume
 from node.model import EngineHealth
@@ -61,7 +62,7 @@ def is_in_state(known: EngineContainer, state: str) -> bool:
 
 
 def inspect_container(
-    client: docker.APIClient, external_id: str, secrets: SecretFolder, contents: VolumeContents
+    client: docker.APIClient, external_id: str, secrets: SecretFolder, contents: VolumeContents, job_stops: JobStops
 ) -> tuple[EngineContainer, list[AnonymousMount]] | None:
     """Return a container, and those of its anonymous volumes that hold no data; None if the container is gone."""
     try:
@@ -94,6 +95,7 @@ def inspect_container(
         started=parse_time(state.get("StartedAt")),
         finished=parse_time(state.get("FinishedAt")),
         out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
+        was_stopped=status == "exited" and job_stops.was_stopped(found),
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
         warning=secrets.warning_of(labels.get(UUID_LABEL, "")),
         stop_timeout=found["Config"].get("StopTimeout"),

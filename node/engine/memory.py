@@ -50,6 +50,7 @@ from node.ports import (
     VolumeCopier,
     address_taken_message,
 )
+from node.state.jobs import runs_once
 from node.state.resources.slot_volumes import limit_anonymous_volumes, untracked_volume_error
 
 NAME_LABEL = "io.rancher.container.name"
@@ -90,7 +91,6 @@ class MemoryEngine:
     """The names of the images that can be pulled; ignored if `images` is None."""
     is_up: bool = True
     _inherited_exits: dict[str, int] = field(default_factory=dict)
-    _is_shut_down: bool = False
     pushed: dict[str, str] = field(default_factory=dict)
     """The registry's digest for each tag that was pushed again; other tags have their `first_digest`."""
     builds: dict[str, ImageBuild] = field(default_factory=dict)
@@ -135,17 +135,7 @@ class MemoryEngine:
 
     async def inherited_exits(self) -> Mapping[str, int]:
         await self._reach()
-        self._end_shutdown()
         return self._inherited_exits
-
-    async def note_shutdown(self) -> None:
-        await self._reach()
-        self._is_shut_down = True
-
-    def _end_shutdown(self) -> None:
-        if self._is_shut_down:
-            self._is_shut_down = False
-            self.restart()
 
     def restart(self) -> None:
         """Simulate a new start of the engine, which inherits all exits so far."""
@@ -303,12 +293,13 @@ class MemoryEngine:
 
     async def start(self, external_id: str) -> None:
         await self._reach()
-        self._end_shutdown()
         held = self._find(external_id)
         self._check_free(held)
         if held.spec.network.startswith("container:"):
             self._find_running(held.spec.network.removeprefix("container:"))
-        seen = msgspec.structs.replace(held.seen, status="running", started=self.now_ms(), exit_code=None)
+        seen = msgspec.structs.replace(
+            held.seen, status="running", started=self.now_ms(), exit_code=None, was_stopped=False
+        )
         if held.spec.launch.secrets:
             if seen.uuid not in self.secrets:
                 raise EngineError("invalid", "bind source path does not exist")
@@ -321,8 +312,8 @@ class MemoryEngine:
 
     async def stop(self, external_id: str, timeout: float) -> None:
         await self._reach()
-        if external_id in self._held:
-            self.exit(external_id, 0 if timeout else 137)
+        if (held := self._held.get(external_id)) is not None:
+            self.exit(external_id, 0 if timeout else 137, was_stopped=timeout > 0 and runs_once(held.spec.launch))
 
     async def remove(self, external_id: str) -> None:
         await self._reach()
@@ -491,8 +482,8 @@ class MemoryEngine:
             self.images = {*self.images, image}
         self._wake()
 
-    def exit(self, external_id: str, code: int) -> None:
-        """End a container, as if it had exited by itself."""
+    def exit(self, external_id: str, code: int, *, was_stopped: bool = False) -> None:
+        """End a container; by default as if it had exited by itself."""
         held = self._find(external_id)
         if held.seen.status == "running":
             seen = msgspec.structs.replace(
@@ -502,6 +493,7 @@ class MemoryEngine:
                 health="",
                 health_output="",
                 exit_code=code,
+                was_stopped=was_stopped,
                 finished=self.now_ms(),
             )
             self._put(external_id, replace(held, seen=seen))

@@ -35,10 +35,6 @@ class _Incarnation(msgspec.Struct, frozen=True):
     inherited_exits: dict[str, int]
 
 
-_ENDED = _Incarnation("", {})
-"""No incarnation of Docker has this id."""
-
-
 class RestartDetector:
     """Keeps the inherited exits of Docker's current incarnation in the file `path`, so that they outlast the daemon.
 
@@ -68,12 +64,6 @@ class RestartDetector:
                 except OSError as error:
                     log.warning("the start of Docker cannot be recorded, so a finished job may run again: %s", error)
             return self._known.inherited_exits
-
-    def note_shutdown(self) -> None:
-        """Make the next `refresh` find a restart of Docker, even if another daemon calls it; or raise OSError."""
-        with self._lock:
-            write_private(self._path, msgspec.json.encode(_ENDED))
-            self._known = _ENDED
 
 
 def _read_incarnation(client: docker.APIClient, host_root: Path) -> tuple[str, float]:

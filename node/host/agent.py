@@ -68,7 +68,7 @@ from node.plan.host.agent_steps import (
     pruned,
     stop_timeout_of,
 )
-from node.plan.host.interrupted import CleanExit, displaced_exits, unreported_exits, with_verdicts
+from node.plan.host.interrupted import CleanExit, unreported_exits, with_verdicts
 from node.ports import Engine, EngineContainer, EngineError, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
@@ -243,7 +243,6 @@ class Agent:
         if any(one.busy and issubclass(one.busy, Launch) for one in self._memory.attempts.values()):
             self._abandoned_until = trio.current_time() + LAST_STEPS_TIMEOUT
         self._memory = AgentMemory()
-        self._successes = frozenset()  # Judged again: the Quiescer may have recorded them as interrupted since.
 
     def report_again(self) -> None:
         """Resend every container status that differs from the state.
@@ -370,8 +369,7 @@ class Agent:
         exits = unreported_exits(state, containers)
         self._successes &= exits
         if new := exits - self._successes:
-            inherited = await self._engine.inherited_exits()
-            self._successes |= new.difference(inherited.items(), displaced_exits(state, pick_own(state, containers)))
+            self._successes |= new.difference((await self._engine.inherited_exits()).items())
         return with_verdicts(state, containers, self._successes)
 
     async def _stop_all(self, nursery: trio.Nursery) -> float:

@@ -21,6 +21,7 @@ from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import CLUSTER_LABEL, OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
 from node.runtime.untrusted_files import HEAD_BYTES
+from node.state.jobs import START_ONCE
 from node.state.resources.addresses import gateway_of
 from scripts.lablib import Lab
 from scripts.lablib.engine import start_engine, stop_engine
@@ -107,6 +108,40 @@ async def test_exit_is_seen_with_its_code(engine: DockerEngine) -> None:
         await engine.remove(external_id)
 
 
+@pytest.mark.parametrize("timeout", [5, 60])
+async def test_stop_of_a_job_outlasts_the_daemon_or_is_a_kill(lab: Lab, timeout: int) -> None:
+    async def run_and_stop(engine: DockerEngine) -> None:
+        await engine.start(job)
+        docker(lab, "exec", job, "sh", "-c", "until rm /ready; do sleep 0.1; done")
+        await engine.stop(job, timeout)
+
+    async def as_the_next_daemon_sees_it() -> list[tuple[int | None, bool]]:
+        async with client_of(lab) as next_daemon:
+            return [(each.exit_code, each.was_stopped) for each in await next_daemon.list_containers()]
+
+    said = {"command": ("sh", "-c", 'trap "exit 0" TERM; touch /ready; sleep 9999 & wait')}
+    spec, records = spec_of("busybox:latest", "r-job", CLUSTER, said=said), lab.layout.folder / "job-stops"
+    spec.launch.labels[START_ONCE] = "true"
+    async with client_of(lab) as engine:
+        job = await engine.create(spec)
+        try:
+            for _ in range(2):
+                await run_and_stop(engine)
+            (records / "gone_2026").touch()
+            assert await as_the_next_daemon_sees_it() == [(0, True)]
+            assert len(list(records.iterdir())) == 1
+
+            records.rename(aside := records.with_name("aside"))
+            records.touch()  # So that no record can be written.
+            await run_and_stop(engine)
+            records.unlink()
+            aside.rename(records)
+            assert await as_the_next_daemon_sees_it() == [(137, False)]
+        finally:
+            await engine.remove(job)
+    assert not list(records.iterdir())
+
+
 @pytest.mark.parametrize("has_bridge", variants([True], [False]))
 async def test_only_exits_from_before_a_restart_of_docker_are_inherited(lab: Lab, has_bridge: bool) -> None:
     def restart_docker(*, has_bridge: bool) -> None:
@@ -133,9 +168,6 @@ async def test_only_exits_from_before_a_restart_of_docker_are_inherited(lab: Lab
             (lab.layout.folder / "docker-start").unlink()
             async with client_of(lab) as upgraded_daemon:
                 assert await upgraded_daemon.inherited_exits() == {ids[0]: exits[ids[0]]}
-                await upgraded_daemon.note_shutdown()
-            async with client_of(lab) as after_a_fence:
-                assert await after_a_fence.inherited_exits() == exits
         finally:
             for each in ids:
                 await engine.remove(each)

@@ -123,9 +123,6 @@ class SimEngine:
     async def inherited_exits(self) -> Mapping[str, int]:
         return await self.memory.inherited_exits()
 
-    async def note_shutdown(self) -> None:
-        await self.memory.note_shutdown()
-
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         return await self.memory.find_running(external_ids)
 

@@ -227,7 +227,7 @@ def plan_fenced(state: State, have: Sequence[EngineContainer], memory: AgentMemo
 
     The plan stops all of Corral's running containers, and removes none of them. Each gets at most STOP_TIMEOUT,
     whatever its grace period: a server that drains its sessions goes on acknowledging writes, and those are lost.
-    Run-once containers are killed at once, so that none exits with 0 on its stop signal and counts as completed.
+    Run-once containers are killed at once: a graceful stop is recorded first, and the data disk may hang.
     """
     actions = _Actions(memory, now, may_run=False)
     jobs = {row.uuid for row in state.containers.values() if runs_once(row.launch)}

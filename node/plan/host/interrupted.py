@@ -1,8 +1,8 @@
-"""Detects run-once containers that were interrupted: by a shutdown of Docker or of the host, a fence, or the agent.
+"""Detects run-once containers that were interrupted: by a shutdown of Docker or of the host, or by Corral itself.
 
 Many programs exit with 0 on SIGTERM, and Docker does not record why a container has exited. So an exit with 0 is a
-success only if the agent has seen it before Docker went down, and had no reason of its own to stop the container.
-Otherwise its exit code counts as unknown.
+success only if the agent has seen it before Docker went down, and Corral has not sent that run its stop signal
+(node.engine.job_stops). Otherwise its exit code counts as unknown.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -11,10 +11,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from node.model import Container, State
-from node.plan.host.shared_namespaces import shared_namespaces_of
 from node.ports import EngineContainer
 from node.state.jobs import runs_once
 
+STOPPED = "was stopped by Corral"
 INTERRUPTED = "was interrupted, for example by a shutdown of Docker or its host"
 
 
@@ -26,25 +26,9 @@ class CleanExit(NamedTuple):
 
 
 def unreported_exits(state: State, have: Sequence[EngineContainer]) -> frozenset[CleanExit]:
-    """Return the exits with 0 of run-once containers in `have` for which the state has no verdict yet."""
-    return frozenset(each for each, row, there in _clean_exits(state, have) if not _is_reported(row, there))
-
-
-def displaced_exits(state: State, have: Sequence[EngineContainer]) -> frozenset[CleanExit]:
-    """Return the exits with 0 of run-once containers whose shared network or volumes have changed since their start.
-
-    The agent stops such a container without a request in the state, which would mark the exit as planned. `have`
-    must hold only Corral's own containers.
-    """
-    known = {one.uuid: one for one in have}
-    units = {row.deployment_unit for _, row, _ in _clean_exits(state, have)}
-    rows = {row.uuid: row for row in state.containers.values() if row.deployment_unit in units}
-    sharing = shared_namespaces_of(rows, known)
-    return frozenset(
-        each
-        for each, row, there in _clean_exits(state, have)
-        if (shared := sharing.get(row.uuid)) and (not shared.fits(there) or shared.had_lost_network(there))
-    )
+    """Return the exits with 0 of run-once containers in `have` that may be successes, and have no verdict yet."""
+    exits = _clean_exits(state, have)
+    return frozenset(each for each, row, there in exits if not (there.was_stopped or _is_reported(row, there)))
 
 
 def with_verdicts(
@@ -64,13 +48,15 @@ def with_verdicts(
 
 def without_interrupted(rows: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> dict[str, Container]:
     """Return the rows, by uuid, that a lagging replica may plan: the cluster may know that the others succeeded."""
-    interrupted = {uuid for uuid, there in known.items() if there.status == "exited" and there.exit_code is None}
-    return {uuid: row for uuid, row in rows.items() if uuid not in interrupted}
+    exited = {uuid: there for uuid, there in known.items() if there.status == "exited"}
+    uncertain = {uuid for uuid, there in exited.items() if there.exit_code is None and not there.was_stopped}
+    return {uuid: row for uuid, row in rows.items() if uuid not in uncertain}
 
 
 def describe_exit(there: EngineContainer) -> str:
     """Return the status message of an exited container; only an interrupted one has no exit code."""
-    how = INTERRUPTED if there.exit_code is None else f"exited with code {there.exit_code}"
+    interrupted = STOPPED if there.was_stopped else INTERRUPTED
+    how = interrupted if there.exit_code is None else f"exited with code {there.exit_code}"
     return f"{how}: out of memory" if there.out_of_memory else how
 
 

@@ -56,10 +56,6 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
             and (there.started or 0) < (self.network.started or 0)
         )
 
-    def had_lost_network(self, there: EngineContainer) -> bool:
-        """Whether the latest start of `owner` fell into the run of the exited container `there`."""
-        return self.network is not None and (there.started or 0) < (self.network.started or 0) <= (there.finished or 0)
-
 
 def shared_namespaces_of(
     rows: Mapping[str, Container], known: Mapping[str, EngineContainer]

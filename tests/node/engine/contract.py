@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from node.engine.inspecting import NAME_LABEL
 from node.model import PortBinding
 from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError, EngineVolume
+from node.state.jobs import START_ONCE
 from node.state.resources.slot_volumes import MAX_ANONYMOUS
 from node.state.resources.volumes import MOVE_LABEL
 from tests.fakes.states import launch
@@ -64,15 +65,26 @@ class EngineContract:
         await engine.remove(external_id)
         assert await self.find(engine, external_id) is None
 
-    async def test_only_exits_during_a_noted_shutdown_are_inherited(self, engine: Engine, image: str) -> None:
-        for is_noted in (True, False):
-            external_id = await engine.create(self.spec(image, said={"command": ("touch", "/tmp/done")}))
-            await engine.start(external_id)
-            if is_noted:
-                await engine.note_shutdown()
-            await engine.stop(external_id, 10)
-            assert (external_id in await engine.inherited_exits()) == is_noted
-            await engine.remove(external_id)
+    @pytest.mark.parametrize("is_job", [True, False])
+    async def test_stop_of_a_run_once_container_is_recorded_for_that_run(
+        self, engine: Engine, image: str, is_job: bool
+    ) -> None:
+        async def was_stopped() -> bool:
+            found = await self.find(engine, external_id)
+            assert found is not None
+            assert found.status == "exited"
+            return found.was_stopped
+
+        spec = self.spec(image)
+        spec.launch.labels[START_ONCE] = "true" if is_job else "false"
+        await engine.start(external_id := await engine.create(spec))
+        await engine.stop(external_id, 1)
+        assert await was_stopped() == is_job
+        await engine.start(external_id)
+        await engine.stop(external_id, 0)
+        await engine.stop(external_id, 1)  # It has ended already.
+        assert not await was_stopped()
+        await engine.remove(external_id)
 
     async def test_anonymous_volume_with_data_is_reported_and_outlives_its_container(
         self, engine: Engine, image: str

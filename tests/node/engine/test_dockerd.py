@@ -17,11 +17,13 @@ import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION as NEWEST
 from msgspec.structs import FieldInfo
 
-from node.engine.dockerd import CALLS_AT_ONCE, DockerEngine, choose_api
+from node.engine.dockerd import STOPS_AT_ONCE, DockerEngine, choose_api
 from node.engine.inspecting import parse_created_container
+from node.engine.job_stops import JobStops
 from node.engine.networks import MTU_OPTION
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
+from node.state.jobs import START_ONCE
 from node.state.resources.slot_volumes import MAX_ANONYMOUS
 from tests.fakes.states import launch
 from tests.node.engine.given import ARRIVES, NOT_FOR_DOCKER, TRIED_ALONE, VALUES
@@ -399,28 +401,36 @@ async def test_calls_to_an_engine_that_is_away_leave_no_socket_open(tmp_path: Pa
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
-async def test_shutdown_that_cannot_be_recorded_is_an_error(tmp_path: Path) -> None:
-    engine = DockerEngine(CLUSTER, resolv_dir=tmp_path / "resolv")
-    (tmp_path / "docker-start").mkdir()
-    with pytest.raises(IsADirectoryError):
-        await engine.note_shutdown()
-
-
 @pytest.mark.tier(2)
-async def test_shutdown_records_on_a_hanging_disk_leave_threads_for_other_calls(
+async def test_stop_records_on_a_hanging_disk_delay_no_stop_beyond_its_timeout(
     engine: DockerEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    disk_is_back = Event()
-    monkeypatch.setattr("node.engine.restarts.write_private", lambda path, content: disk_is_back.wait())
-    use(engine, FakeClient())
+    class Client(FakeClient):
+        def inspect_container(self, external_id: str) -> dict[str, Any]:
+            labels = {START_ONCE: "true"} if external_id == "job" else {}
+            return {"Name": external_id, "Config": {"Labels": labels}, "State": {"Running": True}}
+
+        def kill(self, external_id: str) -> None:
+            pass
+
+        def stop(self, external_id: str, timeout: int) -> None:
+            stops.append((external_id, timeout))
+
+    disk_is_back, stops = Event(), list[tuple[str, int]]()
+    monkeypatch.setattr(JobStops, "record", lambda self, container: disk_is_back.wait())
+    use(engine, Client())
     try:
-        for _ in range(CALLS_AT_ONCE):
+        for _ in range(STOPS_AT_ONCE):
             with trio.move_on_after(0.01):
-                await engine.note_shutdown()
+                await engine.stop("job", 5)
         with trio.fail_after(10):
             await engine.list_containers()
+            await engine.stop("job", 0)
+            await engine.stop("job", 0.1)
+            await engine.stop("service", 5)
     finally:
         disk_is_back.set()
+    assert stops == [("job", 0), ("job", 0), ("service", 5)]
 
 
 async def test_nothing_is_started_on_an_engine_that_takes_no_new_connections(tmp_path: Path) -> None:

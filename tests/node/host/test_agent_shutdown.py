@@ -1,4 +1,6 @@
-"""A run-once container's exit with 0 is a success only if the agent has seen it before Docker went down."""
+"""A run-once container's exit with 0 is a success only if the agent has seen it before Docker went down,
+and Corral has not stopped it.
+"""
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -9,12 +11,13 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
+from node.commands import RestartContainer, SetContainerDesired
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import CATCH_UP_WITH_LEADER, Agent
 from node.model import ContainerStatus, Sidekick
 from node.plan.host.agent import ENDED_UNSEEN
-from node.plan.host.interrupted import INTERRUPTED
+from node.plan.host.interrupted import INTERRUPTED, STOPPED
 from node.ports import EngineError
 from node.state.jobs import START_ONCE
 from tests.fakes.replica import FakeReplica
@@ -205,3 +208,44 @@ async def test_job_that_has_ended_before_its_network_restarts_has_succeeded(auto
     await host.engine.start(vpn)
     await host.run_agent()
     assert host.outcome == SUCCEEDED
+
+
+async def test_job_that_was_stopped_for_its_network_is_no_success_after_another_restart_of_that(
+    autojump_clock: MockClock,
+) -> None:
+    host = JobHost("no", has_vpn=True)
+    await host.run_agent()
+    vpn = host.replica.state.containers[2].seen.external_id or ""
+    for _ in range(2):
+        host.replica.now += 1000
+        host.engine.exit(vpn, 1)
+        await host.engine.start(vpn)
+        await host.engine.stop(host.seen.external_id or "", 10)  # As by a daemon that ends before its report.
+    await host.run_agent()
+    assert (host.outcome, host.seen.message) == (FAILED, STOPPED)
+
+
+@pytest.mark.parametrize(("policy", "outcome"), [("on-failure", RESTARTED), ("no", FAILED)])
+async def test_job_whose_stop_a_restore_forgets_is_no_success(
+    autojump_clock: MockClock, policy: str, outcome: object
+) -> None:
+    host = JobHost(policy)
+    async with host.agent():
+        backup = host.replica.state
+        host.replica.apply(SetContainerDesired(id=1, desired="stopped", why="test"))
+    assert host.seen.status == "exited"
+    host.replica.now += 1000
+    host.replica.restore(backup)
+    await host.run_agent()
+    assert host.outcome == outcome
+
+
+async def test_restart_that_a_daemon_began_is_finished_by_the_next_without_a_quorum(autojump_clock: MockClock) -> None:
+    host = JobHost("no")
+    await host.run_agent()
+    host.replica.apply(RestartContainer(id=1))
+    await host.engine.stop(host.seen.external_id or "", 10)
+    host.replica.is_current = False
+    async with host.agent():
+        await trio.sleep(2 * CATCH_UP_WITH_LEADER)
+    assert [each.status for each in await host.engine.list_containers()] == ["running"]

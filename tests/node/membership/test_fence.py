@@ -141,10 +141,9 @@ async def test_job_that_was_stopped_on_a_cut_off_host_is_no_success_after_its_fe
     host = JobHost("no")
     async with host.agent():
         host.replica.leaderless_since = 1
-        host.exit()  # As for a backup, which cannot be reported.
+        await host.engine.stop(host.seen.external_id or "", 10)  # As for a backup, which cannot be reported.
         await trio.sleep(5)
         host.is_fenced = True
-        await host.engine.note_shutdown()  # As the Quiescer does.
         await trio.sleep(2 * MAX_ROUND_INTERVAL)
         host.is_fenced, host.replica.leaderless_since = False, None
     assert host.outcome == FAILED

@@ -146,15 +146,13 @@ class Quiescer:
         for external_id in self._noted.paused:
             await self.offload(self.files.unpause, external_id)
         self._noted.paused = []
-        if may_start and self._noted.stopped and not self.is_fenced():
+        if self.is_fenced():
+            self._noted.stopped = {}
+        if may_start and self._noted.stopped:
             rows = {row.uuid: row for row in self.state().containers.values()}
             for container in await self.engine.list_containers():
                 if container.external_id in self._noted.stopped and _is_to_run(rows.get(container.uuid), container):
                     await self._start(container)
-            if not self.is_fenced():
-                self._noted.stopped = {}
-        if self._noted.stopped and self.is_fenced():
-            await self.engine.note_shutdown()  # Or a job that exited with 0 on its stop would count as completed.
             self._noted.stopped = {}
         await self._save()
 

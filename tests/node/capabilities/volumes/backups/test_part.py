@@ -221,24 +221,6 @@ async def test_a_host_that_is_fenced_during_a_backup_does_not_start_its_containe
     async with (quiescer := site.quiescer()).holding(["db"], "stopped"):
         site.is_fenced = True
     assert (await site.runs(), quiescer.has_quiesced) == (False, False)
-    assert site.files.external_id in await site.engine.inherited_exits()
-
-
-async def test_a_fenced_host_remembers_its_stops_until_they_are_recorded_as_interruptions(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def fail(engine: MemoryEngine) -> None:
-        raise OSError("No space left on device")
-
-    with monkeypatch.context() as patch:
-        patch.setattr(type(site.engine), "note_shutdown", fail)
-        async with site.quiescer().holding(["db"], "stopped"):
-            site.is_fenced = True
-    after_restart = site.quiescer()
-    assert after_restart.quiesced()
-    await after_restart.release(may_start=True)
-    assert (await site.runs(), after_restart.has_quiesced) == (False, False)
-    assert site.files.external_id in await site.engine.inherited_exits()
 
 
 async def test_a_host_that_is_fenced_while_it_resumes_containers_starts_no_more(
@@ -253,7 +235,6 @@ async def test_a_host_that_is_fenced_while_it_resumes_containers_starts_no_more(
     async with (quiescer := site.quiescer()).holding(["db"], "stopped"):
         monkeypatch.setattr(type(site.engine), "list_containers", fence_and_list)
     assert (site.is_fenced, await site.runs(), quiescer.has_quiesced) == (True, False, False)
-    assert site.files.external_id in await site.engine.inherited_exits()
 
 
 @pytest.mark.tier(4)
