@@ -157,7 +157,8 @@ def issue_api(
 ) -> Certificate:
     """Issue the certificate of a node's API, for the names and addresses that the issuer knows the node by.
 
-    It is valid for server authentication only, and is not a node certificate: `node_id_of` refuses it.
+    It is valid for server authentication only, and is not a node certificate: `node_id_of` refuses it. `names` must not
+    be empty (RFC 5280, 4.2.1.6).
     """
     content = _Content(node_id, API_ROLE, tuple(names), (ExtendedKeyUsageOID.SERVER_AUTH,))
     return _sign(csr_public_key(csr_der), content, ca=ca, ca_key=ca_key, begin=now, end=now + NODE_VALID_FOR)
@@ -258,12 +259,15 @@ def node_id_of(certificate_der: bytes) -> NodeId:
     try:
         certificate = certificate_from_der(certificate_der)
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        roles = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
         san = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
     except (DecodeError, *_PARSE_ERRORS) as error:
         raise AuthenticityError(f"expected a node's certificate: {error}") from error
     if constraints.ca:
         raise AuthenticityError("expected a node's certificate, got a certificate authority's")
+    if any(each.value == API_ROLE for each in roles):
+        raise AuthenticityError("expected a node's certificate, got that of an API")
     if len(names) != 1:
         raise AuthenticityError(f"expected one common name in a node's certificate, got {len(names)}")
     try:

@@ -243,7 +243,8 @@ def test_certificate_of_an_api_is_for_names_and_addresses_and_makes_nobody_a_nod
     assert set(usage) == {ExtendedKeyUsageOID.SERVER_AUTH}
     with pytest.raises(AuthenticityError):
         pki.node_id_of(pki.certificate_to_der(made))
-    only = pki.issue_api(pki.new_csr(NODE, KEY), node_id=NODE, names=(), ca=CA, ca_key=CA_KEY, now=NOW)
+    own_name = (pki.node_dns_name(NODE),)
+    only = pki.issue_api(pki.new_csr(NODE, KEY), node_id=NODE, names=own_name, ca=CA, ca_key=CA_KEY, now=NOW)
     with pytest.raises(AuthenticityError):
         pki.node_id_of(pki.certificate_to_der(only))
 
