@@ -79,5 +79,5 @@ def _search(expression: str, zone: str, after: int) -> int:
         return next(due for each in times if (due := int(each.timestamp()) * 1000) > after)
     except CronSimError as error:
         raise ValueError(f"the cron expression {expression!a} has a {str(error).lower()}") from None
-    except (StopIteration, OverflowError, OSError):
+    except (StopIteration, OverflowError, OSError, ValueError):
         raise ValueError(f"the cron expression {expression!a} is never due") from None

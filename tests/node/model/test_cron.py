@@ -55,7 +55,7 @@ def test_unknown_time_zone_is_refused(zone: str) -> None:
 
 
 def test_time_beyond_the_calendar_is_an_ordinary_error() -> None:
-    with pytest.raises(ValueError, match=r"never due|out of range"):
+    with pytest.raises(ValueError, match="never due"):
         next_due("* * * * *", "UTC", 2**62)
 
 
