@@ -151,6 +151,7 @@ often = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCh
 @example("plain", [("upgrade", 3, 8), ("upgrade", 0, 8), ("roll back", 0, 8)], 29, 0.7, 0.3)
 @example("plain", [("upgrade", 0, 4), ("roll back", 0, 1)], 9, 0.0, 0.5)
 @example("plain", [("upgrade", 2, 8), ("roll back", 0, 3)], 823, 0.0, 0.5)
+@example("plain", [("upgrade", 2, 4), ("upgrade", 0, 1)], 0, 0.0, 1.0)
 def test_upgrade_never_has_too_few_or_too_many_nor_loses_an_old_container(
     kind: str, history: list[Event], seed: int, forgets: float, eager: float
 ) -> None:
@@ -166,6 +167,10 @@ def test_upgrade_never_has_too_few_or_too_many_nor_loses_an_old_container(
             # The next upgrade gives up an old container only for one of its slot that serves.
             taken = {row.number for row in serving if following.is_interim(row.create_index)}
             kept -= {row.id for row in cluster.live(1) if row.number in taken}
+            if before.state == "upgraded" and following.previous == before.launch:
+                # It has confirmed the earlier upgrade, whose containers all serve and are now the ones to keep.
+                assert len(serving) == 3, describe(cluster, before)
+                kept = {row.id for row in serving}
         for _ in range(steps):
             cluster.step()
             service, rows = cluster.state.services[1], cluster.live(1)
