@@ -124,10 +124,12 @@ def start_process(argv: Sequence[str], variables: Mapping[str, str], folders: Fo
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, log.open("ab") as output:
         manager.bind(f"\0{address}")
         manager.settimeout(POLL_INTERVAL)
-        files = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
-        copies = [(os.POSIX_SPAWN_DUP2, output.fileno(), number) for number in (1, 2)]
         environment = {**variables, "NOTIFY_SOCKET": f"@{address}"}
-        pid = os.posix_spawn(argv[0], list(argv), environment, file_actions=[*files, *copies], setsid=True)
+        process = subprocess.Popen(
+            argv, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+        )
+        # The daemon outlives this command.  Without an exit code, Popen would warn that it is still running.
+        pid, process.returncode = process.pid, 0
 
         def poll() -> str | None:
             try:

@@ -19,6 +19,7 @@ import trio
 from node.model.local_images import BuildOptions
 from node.ports import EngineError, ReadBytes, WriteBytes
 from node.runtime.error_groups import first_error
+from node.runtime.memfd import create_memfd
 from node.runtime.processes import open_program
 
 PROBE_TIMEOUT = 30.0
@@ -141,7 +142,7 @@ async def _docker_build(
         if is_confined:
             (policy := Path(folder, "policy.json")).write_text(json.dumps(_SOURCE_POLICY))
             variables["EXPERIMENTAL_BUILDKIT_SOURCE_POLICY"] = str(policy)
-        with os.fdopen(os.memfd_create("docker.config"), "w") as file:
+        with os.fdopen(create_memfd("docker.config"), "w") as file:
             print(json.dumps(config), file=file, flush=True)
             Path(folder, "config.json").symlink_to(f"/proc/self/fd/{file.fileno()}")
             async with open_program(

@@ -18,6 +18,7 @@ from node.engine.buildkit import relay_output
 from node.engine.image_store import client_logins
 from node.engine.streaming import ClientCall
 from node.ports import STACK_LABEL, EngineError, Login
+from node.runtime.memfd import create_memfd
 from node.runtime.processes import open_program
 
 NO_PROGRAM = (
@@ -68,7 +69,7 @@ class DockerStacks:
 
 
 def _link_memfd(opened: ExitStack, path: Path, text: str) -> int:
-    file = opened.enter_context(os.fdopen(os.memfd_create("docker.stack"), "wb"))
+    file = opened.enter_context(os.fdopen(create_memfd("docker.stack"), "wb"))
     file.write(text.encode(errors="replace"))
     file.flush()
     path.symlink_to(f"/proc/self/fd/{file.fileno()}")

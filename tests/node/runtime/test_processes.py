@@ -29,10 +29,11 @@ async def test_endless_output_ends_the_program() -> None:
 async def test_children_of_the_program_are_killed_with_it() -> None:
     async with open_program(["sh", "-c", "sleep 600 & echo $!; wait"]) as process:
         assert process.stdout is not None
-        child = os.pidfd_open(int(await process.stdout.receive_some()))
+        # Only the program and its child hold the other end of this pipe, so it ends when both have.
+        output = os.open(f"/proc/{int(await process.stdout.receive_some())}/fd/1", os.O_RDONLY | os.O_NONBLOCK)
     with trio.fail_after(60):
-        await trio.lowlevel.wait_readable(child)
-    os.close(child)
+        async with trio.lowlevel.FdStream(output) as stream:
+            assert await stream.receive_some() == b""
 
 
 def test_blocking_call_stays_in_the_process_group_that_gets_ctrl_c() -> None:

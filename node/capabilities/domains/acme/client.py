@@ -19,6 +19,7 @@ from node.capabilities.domains.acme.dns_records import DnsProviderError, publish
 from node.capabilities.domains.acme.internet import ORDER_TIMEOUT, AcmeOrder, AcmeOutcome
 from node.capabilities.domains.acme.keys import load_key
 from node.config import VERSION
+from node.runtime.memfd import create_memfd
 
 REQUEST_TIMEOUT = 30
 """Timeout of one HTTP request to the ACME server, in seconds."""
@@ -106,7 +107,7 @@ def _reason(error: BaseException) -> str:
 
 def main() -> None:
     order = msgspec.json.decode(sys.stdin.buffer.read(), type=AcmeOrder)
-    trusted = os.memfd_create("acme.ca")  # The library wants a file, and the daemon may have no folder to write to.
+    trusted = create_memfd("acme.ca")  # The library wants a file, and the daemon may have no folder to write to.
     os.write(trusted, order.ca.encode())
     outcome = OrderRun(order, f"/proc/self/fd/{trusted}" if order.ca else None).run()
     sys.stdout.buffer.write(msgspec.json.encode(outcome))

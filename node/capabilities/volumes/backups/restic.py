@@ -26,6 +26,7 @@ from node.model import SealedSecret, State
 from node.model.sealing import open_bytes, open_key
 from node.model.secret_purposes import repository_purpose
 from node.plan.internal_networks import admin_only_networks
+from node.runtime.memfd import create_memfd
 from node.runtime.processes import ProgramOutput, open_program
 from node.state.confinement import is_accepted
 from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
@@ -256,7 +257,7 @@ def read_listing(printed: bytes) -> list[ListedSnapshot]:
 
 def _in_memory(text: str, files: ExitStack) -> str:
     """Return the path of a file that only root can read, and that ends with `files`."""
-    descriptor = os.memfd_create("ssh")
+    descriptor = create_memfd("ssh")
     files.callback(os.close, descriptor)
     os.fchmod(descriptor, 0o600)
     os.write(descriptor, f"{text.strip()}\n".encode())
