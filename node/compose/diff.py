@@ -110,7 +110,7 @@ def _updatable_fields(config: ServiceConfig, wanted: ServiceConfig) -> dict[str,
 
 def _routing(service: ComposeService) -> dict[str, Any]:
     config = service.config
-    keys = routing_keys(service) | {
+    keys: dict[str, Any] = routing_keys(service) | {
         "endpoint_mode": "vip" if config.has_vip else "dnsrr",
         "domains": [domain_entry(without_hashes(each)) for each in config.domains] or None,
         "networks": sorted(map(_describe_network, config.networks)) or None,

@@ -41,9 +41,8 @@ def test_machine_joins_with_its_user_data_and_goes_with_its_host(tmp_path: Path)
             return lab.exec("h1", [*KEYS, sys.executable, "-P", "-c", ASK, what]).stdout.strip()
 
         def row() -> dict[str, str]:
-            return next(
-                each for each in json.loads(cluster.node("h1", "host", "ls", "--json")) if each["name"] == "web"
-            )
+            hosts: list[dict[str, str]] = json.loads(cluster.node("h1", "host", "ls", "--json"))
+            return next(each for each in hosts if each["name"] == "web")
 
         settings = ["--set", f"endpoint={MOTO}", "--set", f"ami={ask('image')}", "--label", "zone=a&b"]
         lab.exec("h1", [*KEYS, "node", "host", "create", "web", "--driver", "amazonec2", "--no-wait", *settings])

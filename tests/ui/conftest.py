@@ -71,7 +71,7 @@ def browser() -> Iterator[Browser]:
 def profile(browser: Browser, faults: list[str], **options: Any) -> Iterator[BrowserContext]:
     """Open a fresh profile, and note each error in its pages and each violation of the policy."""
     # A post that breathes has the browser paint sixty pictures a second.
-    usual = {"viewport": {"width": 1280, "height": 800}, "locale": "en-GB", "reduced_motion": "reduce"}
+    usual: dict[str, Any] = {"viewport": {"width": 1280, "height": 800}, "locale": "en-GB", "reduced_motion": "reduce"}
 
     def note(message: ConsoleMessage) -> None:
         if message.type == "error" and not message.text.startswith(EXPECTED):

@@ -295,7 +295,8 @@ def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:
 def _created(call: Call, plan: Sequence["PlanEntry"]) -> Iterator[StackService]:
     for each in plan:
         if each.wanted and "create" in each.steps:
-            fields = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
+            fields = msgspec.structs.asdict(each.wanted.config)
+            fields["start_on_create"] = "start" in each.steps
             pace = each.wanted.strategy.default_pace
             yield StackService(uuid=call.new_uuid(), pace=pace, **fields)
 

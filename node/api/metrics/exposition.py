@@ -34,7 +34,8 @@ class _Collector:
                 samples[key] = value
             else:
                 dropped += 1
-        for name, samples in (found | {DROPPED: {(): dropped}}).items():
+        found[DROPPED] = {(): dropped}
+        for name, samples in found.items():
             metric = Metric(name.removesuffix("_total"), HELP[name], "counter" if name.endswith("_total") else "gauge")
             for key, value in samples.items():
                 metric.add_sample(name, dict(key), value)

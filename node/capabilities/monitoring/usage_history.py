@@ -112,8 +112,8 @@ class UsageHistory:
         if self.folder is None:
             return []
         async with self._searching:
-            found: list[UsageSample]
-            found = await self.offload(UsageRing(self.folder, period).read, subject, self.now_ms() // 1000)
+            ring = UsageRing(self.folder, period)
+            found: list[UsageSample] = await self.offload(ring.read, subject, self.now_ms() // 1000)
             return found
 
 

@@ -94,7 +94,7 @@ def command(
     """
     own = {name: more.pop(name) for name in ("name", "entrypoint", "workdir", "user", "detach", "removes")}
     more["words"] = more["words"][1:] if more["words"][:1] == ("--",) else more["words"]
-    body = launch_config(image, **more) | {"tty": tty, "stdinOpen": interactive}
+    body: dict[str, Any] = launch_config(image, **more) | {"tty": tty, "stdinOpen": interactive}
     if tty and interactive and not own["detach"] and not sys.stdin.isatty():
         raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
     if host is not None:

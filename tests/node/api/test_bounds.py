@@ -97,7 +97,7 @@ class Subject(NamedTuple):
     def body(self, sizes: Sizes, type_: str | None = None) -> dict[str, Any]:
         """Return a body in which these fields have that many entries; the first of a list has those below it."""
         maker, type_ = self.world.maker(OWN, "new"), type_ or self.type
-        body = maker.body(type_) | ({"scale": self.scale} if type_ == "service" else {})
+        body: dict[str, Any] = maker.body(type_) | ({"scale": self.scale} if type_ == "service" else {})
         for name in dict.fromkeys(path[0] for path in sizes):
             spec = self.world.schemas[type_]["resourceFields"][name]
             (wrapper, inner), sample = unwrap(spec["type"]), maker.value(type_, name, spec)

@@ -170,7 +170,7 @@ def _of_type(spec: Schema) -> st.SearchStrategy[Any]:
 @settings(max_examples=EXAMPLES, deadline=None)
 @given(data=st.data())
 def test_answers_to_requests_from_the_schemas_fit_them(data: st.DataObject, built_world: World) -> None:
-    caller = data.draw(st.sampled_from(built_world.callers[:-1]), "caller")
+    caller = data.draw(st.sampled_from(built_world.callers[:-1]), label="caller")
     before = built_world.replica.state
     try:
         trio.run(Conversation(built_world, caller, data.draw).run)

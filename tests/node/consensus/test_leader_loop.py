@@ -93,7 +93,7 @@ def test_host_is_read_only_since_this_leader_first_heard_so() -> None:
     loop._me = me.node
     for now, troubled in ((10.0, [a, me]), (20.0, [a, b]), (30.0, [b])):
         known = {each.node: each for each in (a, b, me)}
-        members.members = known | {each.node: msgspec.structs.replace(each, problem="disk") for each in troubled}  # type: ignore[assignment]
+        members.members = known | {each.node: msgspec.structs.replace(each, problem="disk") for each in troubled}
         loop._note_read_only(now)
     assert loop._read_only_since == {b.node: 20.0}
 

@@ -143,7 +143,8 @@ def _reserved(estimate: Estimate) -> Estimate:
     def reserved(state: State, command: Any) -> Growth:
         growth = estimate(state, command)
         fields = {name: getattr(growth, name) for name in Growth.__struct_fields__}
-        return Growth(**fields | {"is_reserved": True})
+        fields["is_reserved"] = True
+        return Growth(**fields)
 
     return reserved
 

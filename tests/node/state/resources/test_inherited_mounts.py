@@ -106,7 +106,9 @@ def test_upgrade_that_leaves_the_data_only_to_a_sidekick_needs_consent(before: L
 
 @pytest.mark.parametrize(("before", "after"), [(using("data"), using()), (using(), using("data"))])
 def test_other_providers_for_anonymous_data_need_consent(before: LaunchConfig, after: LaunchConfig) -> None:
-    state = written(settled(database(**unit({"data_volumes": ()}) | {"launch": before})))
+    fields = unit({"data_volumes": ()})
+    fields["launch"] = before
+    state = written(settled(database(**fields)))
     assert "VOLUME /var/lib/pg" in refusal(state, c.UpgradeService(id=1, launch=after))
     assert not refusal(state, c.UpgradeService(id=1, launch=before))
 

@@ -51,6 +51,8 @@ def test_failed_sidekick_does_not_let_a_drain_start_a_second_server() -> None:
 
 def test_server_that_cannot_start_is_moved_with_the_sidekick_that_waits_for_it() -> None:
     sidekicks = (Sidekick(name="side", launch=launch(data_volumes_from_launch_configs=("db",))),)
-    state = planned(database(**unit(False, False) | {"sidekicks": sidekicks}))
+    fields = unit(False, False)
+    fields["sidekicks"] = sidekicks
+    state = planned(database(**fields))
     assert is_moved_by_drain(state, "error", "created")
     assert not is_moved_by_drain(settled(state), "error", "running")

@@ -42,7 +42,8 @@ def site(**fields: Any) -> State:
 
 
 def create(stack_id: int, *domains: Domain, **fields: Any) -> c.CreateService:
-    return c.CreateService(uuid="u", stack_id=stack_id, name="new", domains=domains, **({"launch": launch()} | fields))
+    fields.setdefault("launch", launch())
+    return c.CreateService(uuid="u", stack_id=stack_id, name="new", domains=domains, **fields)
 
 
 def refusal(state: State, command: c.SingleCommand) -> str:
