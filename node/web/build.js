@@ -4,8 +4,8 @@ import { createHash } from "node:crypto";
 import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { gzipSync } from "node:zlib";
 import { build, transformSync } from "esbuild";
+import { gzip } from "libdeflate";
 
 const here = dirname(fileURLToPath(import.meta.url));
 const dist = join(here, "dist");
@@ -65,7 +65,7 @@ const page = readFileSync(join(here, "src/index.html"), "utf8")
 rmSync(dist, { recursive: true, force: true });
 mkdirSync(dist);
 writeFileSync(join(dist, "index.html"), page);
-for (const [name, content] of files) writeFileSync(join(dist, `${name}.gz`), gzipSync(content, { level: 9 }));
+for (const [name, content] of files) writeFileSync(join(dist, `${name}.gz`), gzip(content, 12));
 writeFileSync(join(dist, "licenses.txt"), licenses(bundled.metafile));
 
 /** Return the licenses of all packages whose code is in the bundle. */
