@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.entropy import deterministic_PRNG
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
 from scripts.lightlib.cluster import allow_forks
@@ -76,7 +77,9 @@ def _repeatable(request: pytest.FixtureRequest) -> Iterator[None]:
 
 def pytest_collection_finish() -> None:
     """Keep the collector away from the modules and the thousands of tests, which stay until the end."""
-    gc.freeze()
+    # Hypothesis registers its generator at first use, and warns if the collector cannot see what refers to it.
+    with deterministic_PRNG():
+        gc.freeze()
 
 
 @pytest.hookimpl(optionalhook=True)

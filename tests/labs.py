@@ -6,9 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-
-from scripts.lablib import Lab, Layout, conda, kubernetes, procs
+from scripts.lablib import Lab, Layout, conda, procs
 
 
 def lab_name(purpose: str) -> str:
@@ -19,8 +17,6 @@ def lab_name(purpose: str) -> str:
 @contextmanager
 def own_lab(purpose: str, hosts: int, *, engines: Sequence[str] = (), with_kubernetes: bool = False) -> Iterator[Lab]:
     """Bring up a lab, after those that ended runs have left; labs of runs that go on are not touched."""
-    if with_kubernetes and (reason := kubernetes.obstacle()):
-        pytest.skip(reason)
     for name in abandoned(purpose):
         Lab(name).down()
     made = Lab(lab_name(purpose))

@@ -27,13 +27,12 @@ jobs:
       options: --privileged --init
       volumes: [/var/tmp] # Docker cannot keep its data on the container's overlay file system.
     steps:
-      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl bzip2 git python3
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl git python3
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # Tests upgrade from the previous release.
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2
       - if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: .ci/run
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -15,7 +15,7 @@ from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Result, Stage, render_summary
 from scripts.demolib.steps import DRILL, STEPS
 from scripts.demolib.worlds import LabWorld, LightWorld
-from scripts.lablib import Lab, LabError, ground, kubernetes, pebble
+from scripts.lablib import Lab, LabError, ground, pebble
 
 LAB = "demo"
 LAB_PROGRAMS = {"curl": "curl"}
@@ -95,8 +95,6 @@ def _choose_for(orchestration: str) -> LabWorld | None:
     """Return lab hosts, or say what is missing for them: neither orchestrator runs without."""
     with_kubernetes = orchestration == "kubernetes"
     missing = [line for fine, line in ground.findings() if not fine]
-    if with_kubernetes and (reason := kubernetes.obstacle()):
-        missing.append(reason)
     try:
         ground.install(LAB_PROGRAMS, _say)
     except LabError as error:

@@ -96,7 +96,7 @@ def _parser() -> argparse.ArgumentParser:
     command.add_argument(
         "--engines", nargs="+", default=(), metavar="ENGINE", help="Docker of h1, h2 …; the last counts for the rest"
     )
-    command.add_argument("--kubernetes", action="store_true", help="with what Kubernetes needs; takes micromamba")
+    command.add_argument("--kubernetes", action="store_true", help="with what Kubernetes needs, from conda-forge")
     add("down", _down, "remove the lab completely")
     command = add("load", _load, "load a real application: postgres, python, mariadb or wordpress", "image")
     command.add_argument("hosts", metavar="HOST", nargs="*", help="default: all hosts")

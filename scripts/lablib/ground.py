@@ -50,6 +50,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "git": "git",
     "slapd": "slapd",
     "ldapmodify": "ldap-utils",
+    "ensurepip": "python3-venv",
 }
 """What tests build Corral's image with, look at scripts with, have private images in, and open the web pages with."""
 BUILD_PROGRAMS: Mapping[str, str] = {"musl-gcc": "musl-tools", "gcc": "gcc", "apt-get": "apt", "dpkg-deb": "dpkg"}
@@ -73,7 +74,13 @@ def require_root() -> None:
 
 def missing_packages(programs: Mapping[str, str]) -> list[str]:
     """Return the packages to install so that all the programs are there."""
-    return sorted({package for program, package in programs.items() if shutil.which(program, path=_PATH) is None})
+    return sorted({package for program, package in programs.items() if not _is_installed(program)})
+
+
+def _is_installed(program: str) -> bool:
+    if program == "ensurepip":  # A module of the system's Python, which tests of the installer need.
+        return any(Path("/usr/lib").glob("python3*/ensurepip/__init__.py"))
+    return shutil.which(program, path=_PATH) is not None
 
 
 def install(programs: Mapping[str, str], say: Callable[[str], None]) -> None:

@@ -71,11 +71,6 @@ touch /run/shield/done
 """
 
 
-def obstacle() -> str:
-    """Return why this machine cannot have the programs, or nothing."""
-    return conda.obstacle(f"kubernetes-{VERSION}")
-
-
 def programs(say: Callable[[str], None] = lambda line: None) -> Path:
     """Return the folder with kubectl, helm, etcd, kube-apiserver and the others, installing them first if need be."""
     return conda.install(f"kubernetes-{VERSION}", _PACKAGES, say) / "bin"

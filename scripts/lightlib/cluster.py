@@ -16,11 +16,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import SystemRandom
 from types import MappingProxyType, TracebackType
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 from scripts.lightlib.forking import Fork, Program
 
 ROOT = Path(__file__).resolve().parent.parent.parent
+NODEJS = ROOT / ".venv" / "nodejs" / "bin" / "node"
+"""Node.js, as scripts/_web provides it."""
 PATIENCE = 60.0
 """Default timeout; much longer than needed, because the machine may be busy."""
 LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
@@ -42,7 +44,9 @@ class NotSoError(AssertionError):
     """Something did not become true in time."""
 
 
-def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATIENCE, step: float = 0.05) -> T:
+def eventually(
+    look: Callable[[], T | Literal[False] | None], what: str, *, timeout: float = PATIENCE, step: float = 0.05
+) -> T:
     """Return what `look` returns once that is true; NotSoError with `what` when it does not become so.
 
     It looks every `step` seconds at first, and less often in a long wait: looking costs the daemons processor time.

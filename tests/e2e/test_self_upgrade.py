@@ -17,11 +17,10 @@ import pytest
 
 from node.config import FEATURE_LEVEL, VERSION
 from node.installation.layout import InstallDir
-from node.installation.releases import install_release
-from node.installation.wheels import pack_dependencies
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.shop import PROJECT, ShopClient, copy_project
+from scripts.lightlib.cluster import ROOT
 from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
 from tests.e2e.test_database import SERVER, Database
@@ -35,6 +34,13 @@ CORRAL = f"{PLACE}/current/bin/corral"
 WITHOUT_INDEX = ("env", "-u", "PIP_FIND_LINKS", "-u", "PIP_CONFIG_FILE", "PIP_NO_INDEX=1")
 """Keeps the daemons from the packages that the machine of the lab may offer to pip."""
 PATIENCE = 600
+INSTALL = """
+import pathlib, sys
+from node.installation.releases import InstallDir, install_release
+print(install_release(InstallDir(pathlib.Path(sys.argv[1])), pathlib.Path(sys.argv[2])))
+"""
+SYSTEM_PYTHON = "/usr/bin/python3"
+"""What scripts/install has given to the hosts of the previous release.  An upgrade keeps the interpreter."""
 LOAD = """
 import itertools, socket, sys, time
 from dnslib import DNSRecord
@@ -106,9 +112,9 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
     return _install(folder, write_wheel(folder, "1.0"))
 
 
-def _install(folder: Path, wheel: Path) -> InstallDir:
+def _install(folder: Path, wheel: Path, python: str = sys.executable) -> InstallDir:
     place = InstallDir(folder / "opt")
-    release = install_release(place, wheel)
+    release = Path(subprocess.check_output([python, "-c", INSTALL, place.path, wheel], cwd=ROOT, text=True).strip())
     place.make_current(release)
     _relocate(release)
     return place
@@ -209,7 +215,7 @@ def previous(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
     """The previous release, installed once for all hosts."""
     folder = tmp_path_factory.mktemp("previous")
     try:
-        return _install(folder, build_wheel(PREVIOUS, folder / "wheel"))
+        return _install(folder, build_wheel(PREVIOUS, folder / "wheel"), SYSTEM_PYTHON)
     except NoHistoryError as error:
         pytest.skip(f"the previous release cannot be built: {error}")
 
@@ -218,8 +224,8 @@ def offer_libraries(installed: Installed) -> None:
     """Follow "Hosts without a package index" in docs/guides/upgrading.md."""
     libraries = installed.wheels / "libraries"
     libraries.mkdir()
-    for name, content in pack_dependencies():  # What `pip download` fetches.
-        (libraries / name).write_bytes(content)
+    download = [sys.executable, "-m", "pip", "--python", SYSTEM_PYTHON, "download", "--quiet", "--dest", str(libraries)]
+    subprocess.run([*download, write_wheel(libraries, VERSION)], check=True)
     installed.each_host(f"cp -r {libraries} /var/lib/corral-wheels")
     pip = f"{PLACE}/current/bin/python -m pip"
     installed.each_host(f"{pip} config --global set global.find-links /var/lib/corral-wheels")

@@ -1,18 +1,20 @@
-"""The wheel on the oldest and the newest Python, with the dependencies that users get today, and warnings as errors."""
+"""The wheel on the Pythons that hosts have, with warnings as errors.
+
+The other tests run on the version in .python-version.  The oldest version is tried with each change, with the libraries
+of the lock file; tier 4 takes the libraries that users get today.
+"""
 
 import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
+from tests.tiers import variants
 
-pytestmark = pytest.mark.tier(4)
-
-PYTHONS = ("3.11", "3.14")
+PYTHONS = variants(["3.11-locked"], ["3.11-latest", "3.13-latest", "3.15-latest"])
 STRICT = {**os.environ, "PYTHONWARNINGS": "error"}
 COMPOSE = """
 services:
@@ -31,15 +33,16 @@ def run(*argv: str | Path) -> str:
 
 @pytest.fixture(params=PYTHONS)
 def program(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """`corral` in a virtual environment of that Python, built as scripts/install does, without the lock's libraries."""
-    if shutil.which("micromamba") is None:
-        pytest.skip("micromamba fetches other Pythons from conda-forge: install it")
-    base, venv = tmp_path / "python", tmp_path / "venv"
-    run("micromamba", "create", "--yes", "--quiet", "-p", base, "-c", "conda-forge", f"python={request.param}")
+    """`corral` in a virtual environment of that Python, built as scripts/install does."""
+    version, libraries = request.param.split("-")
+    base, venv, constraints = tmp_path / "python", tmp_path / "venv", tmp_path / "constraints"
+    run(ROOT / "scripts/conda", base, f"python={version}")
+    pins = re.findall(r"^\S+==\S+", (ROOT / "scripts/requirements.lock").read_text(), re.MULTILINE)
+    constraints.write_text("\n".join(pins if libraries == "locked" else ()))
     wheel = run(ROOT / "scripts/build", "wheel", "--python", base / "bin/python", tmp_path).strip()
     run(base / "bin/python", "-m", "venv", venv)
-    run(venv / "bin/pip", "install", "--quiet", wheel)
-    assert run(venv / "bin/python", "--version").startswith(f"Python {request.param}.")
+    run(venv / "bin/pip", "install", "--quiet", "--constraint", constraints, wheel)
+    assert run(venv / "bin/python", "--version").startswith(f"Python {version}.")
     return venv / "bin/corral"
 
 

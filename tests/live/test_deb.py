@@ -95,5 +95,5 @@ def test_package_is_installed_upgraded_and_purged_without_losing_data(lab: Lab, 
 
 def test_scripts_are_clean_for_shellcheck() -> None:
     folder = REPO / "scripts/buildlib"
-    scripts = [folder / "deb", folder / "disk", *folder.glob("deb-files/p*")]
+    scripts = [REPO / "scripts/conda", folder / "deb", folder / "disk", *folder.glob("deb-files/p*")]
     subprocess.run(["shellcheck", "--external-sources", "--exclude=SC2154", *scripts], cwd=REPO, check=True)

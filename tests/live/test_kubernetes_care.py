@@ -95,8 +95,6 @@ def write_keys(plane: Plane) -> Path:
 
 @pytest.fixture(scope="module")
 def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plane]:
-    if reason := kubernetes.obstacle():
-        pytest.skip(reason)
     made = Plane(tmp_path_factory.mktemp("plane"), "127.43.{}.{}".format(*SystemRandom().sample(range(1, 255), 2)))
     own, (etcd, peers) = write_keys(made), (f"http://{made.address}:{free_port(made.address)}" for _ in range(2))
     with ExitStack() as running_programs:
