@@ -1,6 +1,7 @@
 """Installs programs that Debian lacks from conda-forge, into the cache that all labs share."""
 
 import fcntl
+import shutil
 import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -17,6 +18,7 @@ def install(name: str, packages: Sequence[str], say: Callable[[str], None] = lam
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (prefix / "done").exists():
             say(f"installing {name} from conda-forge (once)")
+            shutil.rmtree(prefix, ignore_errors=True)
             argv = [str(REPO / "scripts/conda"), str(prefix), *packages]
             if (done := subprocess.run(argv, capture_output=True, text=True, check=False)).returncode:
                 raise LabError(f"{name} cannot be installed:\n{(done.stderr or done.stdout).strip()}")
