@@ -4,6 +4,7 @@ Whoever changes a source becomes its issuer, with whose current rights it is fet
 is only ever sent to the URL for which it was stored.
 """
 
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from msgspec.structs import asdict, replace
@@ -20,6 +21,7 @@ from node.model import GitDeployment, GitSource, GitSourceConfig
 from node.model.secret_purposes import git_purpose
 from node.state.tables.catalog import MAX_TEXT
 from node.state.tables.git_sources import check_source, ssh_host
+from node.state.traffic.domains import name_to_ascii
 
 _TEXTS = {
     "url": "url",
@@ -95,6 +97,9 @@ async def _set(call: Call, stack_id: int, data: Input) -> SetGitSource:
         issuer=issuer_of(call),
         has_host_privileges=is_admin and bool(data.get("hostPrivileges", old.has_host_privileges)),
     )
+    with suppress(ValueError):  # check_source reports an invalid domain.
+        name, colon, port = config.domain.partition(":")
+        config = replace(config, domain=name_to_ascii(name) + colon + port)
     check_source(config)
     config = await _with_credentials(call, config, data.get("password") or "")
     return SetGitSource(id=stack_id, uuid=call.new_uuid(), **asdict(config))

@@ -64,6 +64,8 @@ def check_source(config: GitSourceConfig) -> None:
     if sum(len(name) + len(value) for name, value in config.variables.items()) > MAX_VARIABLE_CHARS:
         raise RefusedError("MaxLengthExceeded", f"the variables have over {MAX_VARIABLE_CHARS} characters", "variables")
     try:
+        if not config.domain.isascii():  # The result of the IDNA codec depends on the version of Python.
+            raise ValueError("expected NAME[:PORT], with an international name in the form with xn--")
         if config.domain and parse_domain(config.domain).path:
             raise ValueError("expected NAME[:PORT]: a domain with a path belongs into the compose file")
     except ValueError as error:

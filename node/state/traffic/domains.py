@@ -9,6 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from node.model import NO_OPTIONS, Domain, DomainOptions, LaunchConfig, PortRule, Service, State
+from node.model.casing import lowercase
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, single_port, wildcard_over
 from node.state.traffic.traefik import is_traefik, read_labels
@@ -37,13 +38,14 @@ def parse_domain(text: str, launch: LaunchConfig | None = None) -> Domain:
         raise ValueError(f"expected NAME[:PORT][/PATH] as a domain, such as shop.example.com:8000, got {text[:80]!a}")
     port = int(found["port"] or (launch and single_port(launch)) or HTTP_PORT)
     path = "" if found["path"] in (None, "/") else found["path"]
-    domain = Domain(name=_to_ascii(found["name"]).lower().removesuffix("."), port=port, path=path)
+    domain = Domain(name=lowercase(name_to_ascii(found["name"])).removesuffix("."), port=port, path=path)
     if (fault := find_domain_fault(domain)) is not None:
         raise ValueError(fault)
     return domain
 
 
-def _to_ascii(name: str) -> str:
+def name_to_ascii(name: str) -> str:
+    """Encode an international name with IDNA, or raise ValueError. Not for command handlers: Pythons differ in it."""
     if name.isascii() or len(name) > MAX_NAME:
         return name
     with suppress(UnicodeError):

@@ -6,7 +6,9 @@ import pytest
 
 from node import commands as c
 from node.auth.deployment_keys import deployment_key
-from node.model import GitCommit, GitSource
+from node.model import GitCommit, GitSource, GitSourceConfig
+from node.model.results import RefusedError
+from node.state.tables.git_sources import check_source
 from node.state.tables.redeploys import next_number
 from tests.node.api.client import Client
 from tests.node.api.world import OWN, World
@@ -46,6 +48,13 @@ class Followed:
 @pytest.fixture
 async def shop() -> Followed:
     return await Followed().build()
+
+
+async def test_international_domain_is_encoded_before_it_reaches_the_replicas(shop: Followed) -> None:
+    assert (await shop.clients["member"].put(shop.url, {"domain": "bücher.example:8000"})).status == 200
+    assert shop.source.domain == "xn--bcher-kva.example:8000"
+    with pytest.raises(RefusedError, match="xn--"):
+        check_source(GitSourceConfig(url=URL, domain="bücher.example"))
 
 
 async def test_deployment_changes_only_its_stack_and_has_no_privileges(shop: Followed) -> None:
