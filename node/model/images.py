@@ -6,6 +6,8 @@ the first slash is a registry if it looks like a host; otherwise the image is on
 
 import re
 
+from node.model.casing import lowercase
+
 DOCKER_HUB = "docker.io"
 _HUB_NAMES = frozenset({"docker.io", "index.docker.io", "registry-1.docker.io", "hub.docker.com"})
 _HUB_PATHS = frozenset({"", "v1", "v2"})
@@ -45,11 +47,11 @@ def image_name_error(image: str) -> str | None:
     path, colon, tag = path.partition(":")
     if registry and not _HOST.match(registry):
         return f"{registry[:80]!a} is no registry: write HOST or HOST:PORT before the first slash"
-    if registry != registry.lower() and "." not in registry and ":" not in registry:
+    if registry != lowercase(registry) and "." not in registry and ":" not in registry:
         # Older engines refuse it, newer ones look for a host of that name.
-        return f"names of images are lower case: {registry.lower()[:80]}/{rest[:80]}"
-    if path != path.lower() and _PART.match(path.lower().replace("/", "0")):
-        good = f"{registry}/{path.lower()}" if registry else path.lower()
+        return f"names of images are lower case: {lowercase(registry)[:80]}/{rest[:80]}"
+    if path != lowercase(path) and _PART.match(lowercase(path).replace("/", "0")):
+        good = f"{registry}/{lowercase(path)}" if registry else lowercase(path)
         return f"names of images are lower case: {good[:80]}{colon}{tag[:80]}"
     if not all(_PART.match(part) for part in path.split("/")):
         return "the name has lower-case letters and digits, with . _ __ or - between them, such as team/web-shop"
@@ -93,26 +95,26 @@ def registry_of(image: str) -> str:
 
 def is_registry(first: str) -> bool:
     """Whether Docker takes the first part of an image name for a registry."""
-    return first == "localhost" or "." in first or ":" in first or first != first.lower()
+    return first == "localhost" or "." in first or ":" in first or first != lowercase(first)
 
 
 def canonical_registry(address: str) -> str:
     """Return the canonical name of a registry."""
-    address = address.lower()
+    address = lowercase(address)
     return DOCKER_HUB if address in _HUB_NAMES else address
 
 
 def read_registry(text: str) -> str:
     """Return the address of a registry that a user entered, or raise ValueError with advice."""
     rest = text.strip()
-    if rest.lower().startswith("http://"):
+    if lowercase(rest).startswith("http://"):
         raise ValueError(
             f"write {rest[7:60]!a} without http://; Docker speaks HTTPS with registries, and one that has none must be "
             "among insecure-registries in each host's /etc/docker/daemon.json"
         )
-    rest = rest[8:] if rest.lower().startswith("https://") else rest
+    rest = rest[8:] if lowercase(rest).startswith("https://") else rest
     address, _, path = rest.partition("/")
-    address = address.lower()
+    address = lowercase(address)
     if len(address) > MAX_ADDRESS or not _ADDRESS.match(address) or path.strip("/") not in _HUB_PATHS:
         raise ValueError(f"expected a registry as HOST or HOST:PORT, such as quay.io, got {text[:80]!a}")
     return canonical_registry(address)

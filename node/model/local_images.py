@@ -8,6 +8,8 @@ import re
 
 import msgspec
 
+from node.model.casing import lowercase
+
 PREFIX = "corral.internal/"
 UNBUILT = "unbuilt"
 """The placeholder for the id in the reference of an image that is not built yet."""
@@ -80,7 +82,7 @@ class HostImages(msgspec.Struct, frozen=True):
 
 def is_local(image: str) -> bool:
     """Whether an image comes from hosts, and never from a registry."""
-    return image.lower().startswith(PREFIX)
+    return lowercase(image).startswith(PREFIX)
 
 
 def is_mutable_tag(image: str) -> bool:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from node import model as m
 from node.model import Confinement, Container, Environment, RefusedError, Service, State
+from node.model.casing import lowercase
 from node.state.protection import Protection, host_privileges_of, is_harmless, launches_in
 from node.state.resources.volumes import is_folder, sources_of
 from node.state.rules.privileges import ANONYMOUS_VOLUME
@@ -84,7 +85,7 @@ def _belongs_to(stack: m.Stack, row: object) -> bool:
 
 def _is_named_after(stack: m.Stack, name: str, separators: str = "_") -> bool:
     """Whether a name has the prefix that `node compose` gives it.  Names of stacks contain none of the separators."""
-    return name.lower().startswith(tuple(stack.name.lower() + each for each in separators))
+    return lowercase(name).startswith(tuple(lowercase(stack.name) + each for each in separators))
 
 
 def check_confined(

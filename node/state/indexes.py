@@ -10,6 +10,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from node.model import AnyRow, Container, History, Service, Stack, State
+from node.model.casing import lowercase
 from node.state.protection import GRAPH_TYPES, InfluenceGraph
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
@@ -67,8 +68,8 @@ class NameIndex:
 
     def _place(self, row: Stack | Service) -> tuple[dict[tuple[int, str], int], tuple[int, str]]:
         if isinstance(row, Stack):
-            return self.stacks, (row.environment_id, row.name.lower())
-        return self.services, (row.stack_id, row.name.lower())
+            return self.stacks, (row.environment_id, lowercase(row.name))
+        return self.services, (row.stack_id, lowercase(row.name))
 
 
 def _keys_of(row: Stack | Service) -> tuple[object, ...]:
@@ -76,7 +77,7 @@ def _keys_of(row: Stack | Service) -> tuple[object, ...]:
 
 
 def _names_of_sidekicks(row: Stack | Service) -> list[tuple[int, str]]:
-    return [(row.stack_id, each.name.lower()) for each in row.sidekicks] if isinstance(row, Service) else []
+    return [(row.stack_id, lowercase(each.name)) for each in row.sidekicks] if isinstance(row, Service) else []
 
 
 def is_counter_update(old: object, new: object) -> bool:

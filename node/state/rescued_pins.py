@@ -9,13 +9,14 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from node.model import Host, LaunchConfig, Service, Sidekick
+from node.model.casing import lowercase
 from node.state.rules.affinity import HOST_LABEL, ON_HOST, ON_LABEL, pinned_host
 from node.state.txn import Txn
 from node.state.units import launches_of
 
 
 def _is_pinned(launch: LaunchConfig, host: Host) -> bool:
-    is_named = HOST_LABEL in launch.labels and pinned_host(launch.labels) == host.name.lower()
+    is_named = HOST_LABEL in launch.labels and pinned_host(launch.labels) == lowercase(host.name)
     return not launch.is_system and (is_named or launch.requested_host_id == host.id)
 
 
@@ -23,10 +24,12 @@ def repinned_launch(launch: LaunchConfig, dead: Host, target: Host) -> LaunchCon
     """Return `launch` pinned to `target` if it is pinned to `dead`, and otherwise unchanged."""
     if not _is_pinned(launch, dead):
         return launch
-    labels, old, new = dict(launch.labels), dead.name.lower(), target.name.lower()
+    labels, old, new = dict(launch.labels), lowercase(dead.name), lowercase(target.name)
     if HOST_LABEL in labels:
         rules = labels[HOST_LABEL].split(",")
-        labels[HOST_LABEL] = ",".join(ON_HOST + new if one.strip().lower() == ON_HOST + old else one for one in rules)
+        labels[HOST_LABEL] = ",".join(
+            ON_HOST + new if lowercase(one.strip()) == ON_HOST + old else one for one in rules
+        )
     if labels.get(ON_LABEL) == old:
         labels[ON_LABEL] = new
     return replace(launch, labels=labels, requested_host_id=launch.requested_host_id and target.id)

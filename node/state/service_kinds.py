@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import msgspec
 
 from node.model import LaunchConfig, ServiceConfig, ServiceKind
+from node.model.casing import lowercase
 
 
 class KindTraits(msgspec.Struct, frozen=True):
@@ -29,7 +30,7 @@ NO_IMAGE = "rancher/none"
 
 def has_no_image(launch: LaunchConfig) -> bool:
     """Whether the image is `rancher/none`, which clients write with and without `docker:`."""
-    return launch.image.lower() in (NO_IMAGE, f"{NO_IMAGE}:latest")
+    return lowercase(launch.image) in (NO_IMAGE, f"{NO_IMAGE}:latest")
 
 
 def runs_containers(service: ServiceConfig) -> bool:

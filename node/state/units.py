@@ -13,6 +13,7 @@ from typing import TypeVar
 import msgspec
 
 from node.model import LaunchConfig, RefusedError, Sidekick
+from node.model.casing import lowercase
 from node.state.rules.configs import check_name, check_ports
 from node.state.rules.published import wanted_ports
 
@@ -33,7 +34,7 @@ def resolve_sidekick_name(name: str, parts: Iterable[str]) -> str:
 
     Any unknown name means the primary: it goes by the service's name, and the service may have been renamed.
     """
-    return next((each for each in parts if each.lower() == name.lower()), "")
+    return next((each for each in parts if lowercase(each) == lowercase(name)), "")
 
 
 def unit_dependencies(launch: LaunchConfig) -> tuple[str, ...]:
@@ -74,12 +75,12 @@ def check_unit(service: str, launch: LaunchConfig, sidekicks: Sequence[Sidekick]
     if len(sidekicks) > MAX_SIDEKICKS:
         message = f"a service has at most {MAX_SIDEKICKS} sidekicks, got {len(sidekicks)}"
         raise RefusedError("MaxLimitExceeded", message, "secondaryLaunchConfigs")
-    names = {service.lower(): launch}
+    names = {lowercase(service): launch}
     for each in sidekicks:
         check_name(each.name, "sidekick")
-        if each.name.lower() in names:
+        if lowercase(each.name) in names:
             raise RefusedError("NotUnique", f"two containers of a unit are called {each.name}", "name")
-        names[each.name.lower()] = each.launch
+        names[lowercase(each.name)] = each.launch
     uses = {name: _dependency_keys(wanted, service, names) for name, wanted in names.items()}
     try:
         if any(uses.values()):
@@ -103,7 +104,7 @@ def _dependency_keys(launch: LaunchConfig, service: str, names: Mapping[str, Lau
 
 def _resolve_key(used: str, service: str, names: Mapping[str, LaunchConfig], field: str) -> str:
     """Return the key in `names` of a container that another one uses."""
-    key = service.lower() if used == PRIMARY_LAUNCH_CONFIG else used.lower()
+    key = lowercase(service) if used == PRIMARY_LAUNCH_CONFIG else lowercase(used)
     if key not in names:
         message = f"the service has no launch config {used[:60]!a}: expected one of {', '.join(names)}"
         raise RefusedError("InvalidReference", message, field)

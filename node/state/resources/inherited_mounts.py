@@ -12,6 +12,7 @@ from posixpath import normpath
 from msgspec.structs import replace
 
 from node.model import Container, LaunchConfig, Sidekick, State, VolumeOptions
+from node.model.casing import lowercase
 from node.state.units import MAX_SIDEKICKS, resolve_sidekick_name
 
 
@@ -42,7 +43,7 @@ def provider_names(launch: LaunchConfig, unit: Mapping[str, LaunchConfig]) -> li
 @lru_cache(maxsize=32)
 def _distinct(names: tuple[str, ...]) -> tuple[str, ...]:
     """Return `names` without repetitions, of which a config may have thousands, and at most as many as can be valid."""
-    return tuple(dict.fromkeys(map(str.lower, names)))[: MAX_SIDEKICKS + 1]
+    return tuple(dict.fromkeys(map(lowercase, names)))[: MAX_SIDEKICKS + 1]
 
 
 class InheritedMounts:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from node.model import Container, State
+from node.model.casing import lowercase
 
 STACK_LABEL = "io.rancher.stack.name"
 SERVICE_LABELS = ("io.rancher.stack_service.name", "io.rancher.project_service.name")
@@ -29,7 +30,7 @@ def key_of(kind: str, text: str) -> int:
 def path_of(state: State, service_id: int) -> str:
     """Return `stack/service`, in lower case."""
     service = state.services[service_id]
-    return f"{state.stacks[service.stack_id].name}/{service.name}".lower()
+    return lowercase(f"{state.stacks[service.stack_id].name}/{service.name}")
 
 
 class NeighbourIndex:
@@ -57,8 +58,8 @@ class NeighbourIndex:
         if row.host_id is None or row.removed is not None or row.desired != "running":
             return
         counts = self.keys[row.host_id]
-        keys = [key_of("container", name) for name in (row.name.lower(), row.uuid, f"1i{row.id}")]
-        keys += [key_of("container_label", f"{name}={value}".lower()) for name, value in row.launch.labels.items()]
+        keys = [key_of("container", name) for name in (lowercase(row.name), row.uuid, f"1i{row.id}")]
+        keys += [key_of("container_label", lowercase(f"{name}={value}")) for name, value in row.launch.labels.items()]
         for key in keys:
             if left := counts.pop(key, 0) + change:
                 counts[key] = left
@@ -98,5 +99,5 @@ class NeighbourIndex:
 
 def _implied_labels(state: State, service_id: int, sidekick: str) -> list[str]:
     path = path_of(state, service_id)
-    own = f"{path}/{sidekick}".lower() if sidekick else path
+    own = lowercase(f"{path}/{sidekick}") if sidekick else path
     return [f"{STACK_LABEL}={path.partition('/')[0]}", *(f"{label}={own}" for label in SERVICE_LABELS)]

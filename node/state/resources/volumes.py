@@ -15,6 +15,7 @@ from typing import Literal, TypeVar
 import msgspec
 
 from node.model import Container, Host, LaunchConfig, State, VolumeOptions
+from node.model.casing import lowercase
 
 MOVE_LABEL = "corral.move"
 """The container label that controls rescheduling to another host.
@@ -125,7 +126,7 @@ def comparable_name(name: str) -> str:
 
     Docker Compose, Swarm and Corral each normalize a project's name differently, and so the names of its volumes.
     """
-    return re.sub("[^a-z0-9]", "", name.lower())
+    return re.sub("[^a-z0-9]", "", lowercase(name))
 
 
 def is_on_network(launch: LaunchConfig, name: str) -> bool:

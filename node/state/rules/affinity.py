@@ -5,6 +5,7 @@ Soft rules, which only state a preference, are ignored here. Matching is case-in
 
 from collections.abc import Iterator, Mapping
 
+from node.model.casing import lowercase
 from node.model.hosts import NAME_LABEL
 
 RULE_PREFIX = "io.rancher.scheduler.affinity:"
@@ -24,7 +25,7 @@ GLOBAL_LABEL = "io.rancher.scheduler.global"
 
 def is_global(labels: Mapping[str, str]) -> bool:
     """Whether a service runs one container on each host that its rules allow, whatever its scale."""
-    return labels.get(GLOBAL_LABEL, "").lower() == "true"
+    return lowercase(labels.get(GLOBAL_LABEL, "")) == "true"
 
 
 def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str], *, trims: bool = True) -> bool:
@@ -34,7 +35,7 @@ def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str], *, tr
     """
     if trims:
         labels = {key: ",".join(_entries(labels.get(key, ""))) for key in (HOST_LABEL, f"{HOST_LABEL}_ne")}
-    have = {f"{name}={value}".lower() for name, value in host_labels.items()}
+    have = {lowercase(f"{name}={value}") for name, value in host_labels.items()}
     return _pairs(labels, HOST_LABEL) <= have and have.isdisjoint(_pairs(labels, f"{HOST_LABEL}_ne"))
 
 
@@ -46,12 +47,12 @@ def pinned_host(labels: Mapping[str, str]) -> str:
 
 def pinned_to(host: str, labels: Mapping[str, str]) -> dict[str, str]:
     """Return `labels` plus a rule that pins the container to the host named `host`. An existing pin wins."""
-    rules = ",".join(filter(None, (labels.get(HOST_LABEL), ON_HOST + host.lower())))
+    rules = ",".join(filter(None, (labels.get(HOST_LABEL), ON_HOST + lowercase(host))))
     return {**labels} if pinned_host(labels) else {**labels, HOST_LABEL: rules}
 
 
 def _pairs(labels: Mapping[str, str], key: str) -> set[str]:
-    return {pair.strip().lower() for pair in labels.get(key, "").split(",") if pair.strip()}
+    return {lowercase(pair.strip()) for pair in labels.get(key, "").split(",") if pair.strip()}
 
 
 def split_rule(value: str, own: str) -> tuple[str, ...]:
@@ -60,7 +61,7 @@ def split_rule(value: str, own: str) -> tuple[str, ...]:
     `${stack_name}` and `${service_name}` are filled in from `own`, a lower-case path such as `shop/web`.
     """
     stack, _, service = own.partition("/")
-    value = value.lower().replace("${stack_name}", stack).replace("${service_name}", service)
+    value = lowercase(value).replace("${stack_name}", stack).replace("${service_name}", service)
     return tuple(dict.fromkeys(_entries(value)))
 
 

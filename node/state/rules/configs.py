@@ -12,6 +12,7 @@ from typing import Any, get_type_hints
 import msgspec
 
 from node.model import LaunchConfig, RefusedError
+from node.model.casing import lowercase
 from node.model.images import image_name_error
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.health_checks import check_health_check
@@ -81,7 +82,7 @@ def check_container_name(name: str) -> None:
     Dots are not: `web.shop` would shadow the service web of the stack shop in DNS.
     """
     _check(name, "container", _CONTAINER, "letters, digits, - and _, a letter or digit at both ends", MAX_LABEL)
-    if name.lower() in RESERVED_CONTAINER_NAMES:
+    if lowercase(name) in RESERVED_CONTAINER_NAMES:
         raise RefusedError("InvalidOption", f"the name {name} is kept for a service of Corral: choose another", "name")
 
 
@@ -173,12 +174,12 @@ def check_launch(launch: LaunchConfig) -> None:
 
 def check_labels(labels: Mapping[str, str]) -> None:
     """Refuse labels that request an unsupported feature, instead of silently ignoring them."""
-    if labels.get(AGENT_LABEL, "false").lower() != "false" and not requests_api_key(labels):
+    if lowercase(labels.get(AGENT_LABEL, "false")) != "false" and not requests_api_key(labels):
         advice = f"for an API key set it to true, and {AGENT_ROLE_LABEL} to environment; there are no other roles"
         raise RefusedError("InvalidOption", f"label {AGENT_LABEL}: {advice}", "labels")
     for label, value in labels.items():
         reason = next((why for start, why in UNSUPPORTED_LABELS.items() if label.startswith(start)), None)
-        if reason is not None and value.lower() != "false":
+        if reason is not None and lowercase(value) != "false":
             raise RefusedError("InvalidOption", f"label {label}: {reason}", "labels")
 
 

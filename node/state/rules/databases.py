@@ -38,15 +38,17 @@ _DEFAULT_FOLDERS = {
     "mongo": "/data/db",
 }
 _OTHER_FOLDERS = re.compile(
-    r"(/var/lib/postgresql/\d+/[A-Za-z0-9_]+|/data|(/bitnami/[A-Za-z0-9_]+|/home/postgres/pgdata)(/data)?)/?"
+    r"(/var/lib/postgresql/[0-9]+/[A-Za-z0-9_]+|/data|(/bitnami/[A-Za-z0-9_]+|/home/postgres/pgdata)(/data)?)/?"
 )
 """Where other images than those with the _DEFAULT_FOLDERS keep their data."""
 _FOLDER_OPTION = re.compile(r""" (?:-D ?|PGDATA=|--(?:datadir|dir|dbpath)[ =])["']?(/[^\s;&|"']*)""")
-_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ")
-_PREFIX = re.compile(r"\b(?:(?:gosu|su-exec) \S+|(?:tini|dumb-init) --|python3|exec|while|until|do|if|then|else) ")
+_SHELL = re.compile(r"\b(?:ba|da|a)?sh (?:-[a-z]{1,8} ){0,4}-[a-z]{0,8}c ", re.ASCII)
+_PREFIX = re.compile(
+    r"\b(?:(?:gosu|su-exec) \S+|(?:tini|dumb-init) --|python3|exec|while|until|do|if|then|else) ", re.ASCII
+)
 _NESTED = re.compile(r"(?:\$\(|`| -exec(?:dir)? )\s*([^\s)`]*)")
 """Finds the programs of command substitutions, and those that `find` runs."""
-_CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b")
+_CONFIG_FILE = re.compile(r"[ =](/[^\s=]*\.(?:conf|cnf|ya?ml))\b", re.ASCII)
 _NO_DATA = ("/docker-entrypoint-initdb.d", "/etc", "/run", "/tmp", "/usr/local/etc", "/var/log", "/var/run")
 """Mount points that are never a server's data directory."""
 

@@ -5,6 +5,7 @@ cycle. node.plan.leader.services.dependencies decides when a service has waited 
 """
 
 from node.model import RefusedError, Service
+from node.model.casing import lowercase
 from node.state.rules.configs import check_name
 from node.state.txn import Txn
 
@@ -30,7 +31,7 @@ def check_dependencies(txn: Txn, row: Service) -> None:
     except RefusedError as error:
         raise RefusedError(error.refused.code, error.refused.message, "dependsOn") from None
     for name in sorted(row.depends_on):
-        other = txn.table(Service).get(txn.named.services.get((row.stack_id, name.lower()), 0))
+        other = txn.table(Service).get(txn.named.services.get((row.stack_id, lowercase(name)), 0))
         if other is not None and other.schedule is not None:
             message = f"nothing can wait for the scheduled job {other.name}: take it out of dependsOn"
             raise RefusedError("InvalidReference", message, "dependsOn")
@@ -51,7 +52,7 @@ def _find_cycle(txn: Txn, row: Service) -> list[str] | None:
             message = f"{row.name} has over {MAX_FOLLOWED} dependencies, with those of others: split the stack"
             raise RefusedError("MaxLimitExceeded", message, "dependsOn")
         for name in sorted(service.depends_on):
-            key = row.stack_id, name.lower()
+            key = row.stack_id, lowercase(name)
             other = named.services.get(key) or named.sidekicks.get(key)
             if other == row.id:
                 return [*_way_to(service, reached_from), row.name]

@@ -7,6 +7,7 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from node.model import Domain, LaunchConfig, RefusedError, ServiceConfig
+from node.model.casing import lowercase
 from node.state.resources.ports import LAST_PORT
 
 MAX_DOMAINS = 32
@@ -89,7 +90,7 @@ def wildcard_over(name: str) -> str:
 
 def route_of(domain: Domain) -> tuple[str, str]:
     """Return a domain's routing key: its name and its path in lower case, since the balancer ignores that case."""
-    return domain.name, domain.path.lower()
+    return domain.name, lowercase(domain.path)
 
 
 def check_domains(domains: Sequence[Domain]) -> None:

@@ -7,6 +7,7 @@ from typing import Literal
 import msgspec
 
 from node.model import LaunchConfig, RefusedError
+from node.model.casing import lowercase
 from node.state.resources.ports import LAST_PORT
 
 MAX_REQUEST = 1024
@@ -64,7 +65,7 @@ class HealthRequest(msgspec.Struct, frozen=True):
 
     def encode(self, host: str) -> bytes:
         """Return the request as bytes. `host` is sent as the Host header, unless `headers` has one."""
-        has_host = any(each.lower().startswith("host:") for each in self.headers)
+        has_host = any(lowercase(each).startswith("host:") for each in self.headers)
         lines = (f"{self.method} {self.path} {self.version}", *(() if has_host else (f"Host: {host}",)), *self.headers)
         return "".join(f"{line}\r\n" for line in (*lines, "Connection: close", "")).encode()
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from node.lists import abbreviate
 from node.model import Container, LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack, State
+from node.model.casing import lowercase
 from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
@@ -43,8 +44,11 @@ def abandoned_data(
     `source:path`. `anonymous` holds the paths of the service's anonymous volumes with data. Containers with
     `corral.move=always` are exempt. From feature level 5, a volume also counts if only one of its writers loses it.
     """
-    new = {each.name.lower(): each.launch for each in sidekicks}
-    pairs = [(old.launch, launch), *((each.launch, new.get(each.name.lower(), each.launch)) for each in old.sidekicks)]
+    new = {lowercase(each.name): each.launch for each in sidekicks}
+    pairs = [
+        (old.launch, launch),
+        *((each.launch, new.get(lowercase(each.name), each.launch)) for each in old.sidekicks),
+    ]
     mounted = {(name, path) for _, after in pairs for name, path, _ in mounts_with_targets(after.data_volumes)}
     sources = {name for name, _ in mounted}
     found = list[str]()
@@ -61,7 +65,7 @@ def abandoned_data(
                 if inherits_volume(before, each) and not inherits_volume(after, each)
             )
     if old.sidekicks and feature_level >= 5:
-        upgraded = [replace(each, launch=new.get(each.name.lower(), each.launch)) for each in old.sidekicks]
+        upgraded = [replace(each, launch=new.get(lowercase(each.name), each.launch)) for each in old.sidekicks]
         listed = {each.partition(":")[0] for each in found}
         found += (each for each in _detached_data(old, launch, upgraded, anonymous) if each not in listed)
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
@@ -140,9 +144,9 @@ def check_rename(stack: Stack, name: str, services: Iterable[Service]) -> None:
     Compose prefixes volume names with the stack's name, so the next deployment would create empty volumes.
     """
     launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
-    prefix = f"{stack.name.lower()}_"
+    prefix = f"{lowercase(stack.name)}_"
     volume = next((each for launch in launches for each in launch.named_volumes if each.startswith(prefix)), None)
-    if volume is not None and name.lower() != stack.name.lower():
+    if volume is not None and lowercase(name) != lowercase(stack.name):
         volume = volume[:MAX_NAME]
         message = (
             f"the volume {volume} is named after stack {stack.name}, so its files would get an empty one: keep the"

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node.lists import abbreviate
 from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, State
+from node.model.casing import lowercase
 from node.state.launch_history import earlier_launches
 from node.state.resources.allocations import Allocations
 from node.state.resources.inherited_mounts import unit_by_name
@@ -74,10 +75,10 @@ def unlabelled_configs(
     The label counts if it is in the `old` config, or in one of `rows` that an earlier upgrade has left running.
     """
     before = unit_by_name(old.launch, old.sidekicks)
-    new = {"": launch} | {each.name.lower(): each.launch for each in sidekicks}
+    new = {"": launch} | {lowercase(each.name): each.launch for each in sidekicks}
     labelled = {name for name, each in before.items() if may_lose_data(each)}
     labelled |= {row.sidekick for row in rows if row.desired == "running" and may_lose_data(row.launch)}
-    after = {name: new.get(name.lower(), each) for name, each in before.items() if name in labelled}
+    after = {name: new.get(lowercase(name), each) for name, each in before.items() if name in labelled}
     return {name: each for name, each in after.items() if not may_lose_data(each)}
 
 

@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 
 from node.model import RefusedError, ServiceConfig, ServiceNetwork
+from node.model.casing import lowercase
 
 DEFAULT_NETWORKS = (ServiceNetwork(name="default"),)
 """The networks of a service that names none."""
@@ -23,7 +24,7 @@ _NAME = re.compile(r"[A-Za-z0-9_.-]{1,128}")
 
 def network_names(service: ServiceConfig, stack: str) -> set[str]:
     """Return the environment-wide names of a service's networks: `STACK_NAME`, unless a network has a shared name."""
-    return {each.shared_name or f"{stack.lower()}_{each.name}" for each in service.networks or DEFAULT_NETWORKS}
+    return {each.shared_name or f"{lowercase(stack)}_{each.name}" for each in service.networks or DEFAULT_NETWORKS}
 
 
 def is_internal_only(service: ServiceConfig) -> bool:

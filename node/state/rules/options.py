@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 import msgspec
 
 from node.model import LaunchConfig, RefusedError
+from node.model.casing import lowercase
 
 MAX_ENTRIES = 64
 """Maximum number of entries in an option that is a list or a map."""
@@ -167,5 +168,5 @@ def _check_tmpfs(launch: LaunchConfig) -> None:
 
 def _check_aliases(aliases: Iterable[str]) -> None:
     for alias in aliases:
-        if len(alias) > MAX_ALIAS or alias.lower() == "rancher-metadata":
+        if len(alias) > MAX_ALIAS or lowercase(alias) == "rancher-metadata":
             raise wrong_format("netAlias", f"a name of up to {MAX_ALIAS} characters that is not Corral's own", alias)

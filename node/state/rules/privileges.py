@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from node.model import LaunchConfig
+from node.model.casing import lowercase
 
 DEFAULT_CAPABILITIES = frozenset({
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW",
@@ -44,7 +45,7 @@ AGENT_ROLE_LABEL = "io.rancher.container.agent.role"
 
 def requests_api_key(labels: Mapping[str, str]) -> bool:
     """Return whether the labels request an API key, with which a container could start privileged containers."""
-    return labels.get(AGENT_LABEL, "").lower() == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
+    return lowercase(labels.get(AGENT_LABEL, "")) == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
 
 
 def host_privileges(launch: LaunchConfig, feature_level: int = 5) -> Iterator[tuple[str, str]]:

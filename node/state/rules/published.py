@@ -15,6 +15,7 @@ import msgspec
 
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Host, LaunchConfig, PortBinding, RefusedError
+from node.model.casing import lowercase
 from node.state.resources.ports import ANY_ADDRESS, LAST_PORT, HostPorts
 
 _PORT = re.compile(
@@ -62,7 +63,7 @@ def _port_number(digits: str, text: str) -> int:
 
 
 def _protocol(name: str | None, text: str) -> Literal["tcp", "udp"]:
-    match (name or "tcp").lower():
+    match lowercase(name or "tcp"):
         case "tcp":
             return "tcp"
         case "udp":

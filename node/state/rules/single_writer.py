@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, State
+from node.model.casing import lowercase
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, path_of
 from node.state.resources.volumes import (
@@ -55,8 +56,8 @@ def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
     rules = [rule for each in launches if (rule := each.labels.get(f"{RULE_PREFIX}container_label_ne"))]
     if not rules or not any(writes for each in launches for writes in sources_of(each).values()):
         return False
-    path = path.lower()
-    own = {f"{name}={value}".lower() for each in launches for name, value in each.labels.items()}
+    path = lowercase(path)
+    own = {lowercase(f"{name}={value}") for each in launches for name, value in each.labels.items()}
     own |= {f"{STACK_LABEL}={path.partition('/')[0]}", *(f"{label}={path}" for label in SERVICE_LABELS)}
     return any(not own.isdisjoint(split_rule(rule, path)) for rule in rules)
 

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Container, Host, Service, State
+from node.model.casing import lowercase
 from node.model.containers import UNWRITTEN_VOLUME_MARK
 from node.state.resources.allocations import Allocations
 from node.state.resources.slot_volumes import may_leave_data, may_overlap
@@ -72,7 +73,7 @@ def with_safeguards(state: State, command: c.AnyCommand) -> c.AnyCommand:
 
 def upgraded(service: Service, upgrade: c.UpgradeService) -> Service:
     """Return a service with the launch configs that an upgrade would give it."""
-    by_name = {each.name.lower(): each for each in (*service.sidekicks, *upgrade.sidekicks)}
+    by_name = {lowercase(each.name): each for each in (*service.sidekicks, *upgrade.sidekicks)}
     return replace(service, launch=upgrade.launch, sidekicks=tuple(by_name.values()))
 
 

@@ -32,6 +32,7 @@ from node.model import (
     ProjectMember,
     RefusedError,
 )
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
 from node.state.site_access import active_provider, draft_provider, has_site_access
@@ -187,7 +188,7 @@ def _check_login(txn: Txn, login: str, besides: int = 0) -> None:
     if ":" in login or not all(map(_is_printable, login)):
         raise RefusedError("InvalidCharacters", "a login holds printable characters and no colon", "publicValue")
     for other in txn.table(Password).values():
-        if other.removed is None and other.login.lower() == login.lower() and other.account_id != besides:
+        if other.removed is None and lowercase(other.login) == lowercase(login) and other.account_id != besides:
             raise RefusedError("NotUnique", f"the login {login} is taken", "publicValue")
 
 

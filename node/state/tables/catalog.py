@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from node.commands import AddCatalogSource, RemoveCatalogSource, ReportCatalogRefresh, UpdateCatalogSource
 from node.model import CLUSTER_WIDE, CatalogCopy, CatalogSource, Done, GitRemote, RefusedError, State
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.secrets import check_secret, drop_unused_keys
 from node.state.tables.self_upgrade import DIGEST
@@ -33,7 +34,7 @@ def check_new_name(name: str, taken: list[str]) -> None:
     """Raise RefusedError if a new source's name is invalid or taken, or there are too many sources."""
     if not SOURCE_NAME.fullmatch(name):
         raise RefusedError("InvalidFormat", "a source's name has up to 63 letters, digits, `.`, `_` and `-`", "name")
-    if name.lower() in (BUILTIN, *map(str.lower, taken)):
+    if lowercase(name) in (BUILTIN, *map(lowercase, taken)):
         raise RefusedError("NotUnique", f"there is a source {name} already", "name")
     if len(taken) >= MAX_SOURCES:
         raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MAX_SOURCES} sources: remove one first")

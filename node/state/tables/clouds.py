@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from node.commands import ClaimMachine, CreateMachine, CreateToken, RemoveMachine, ReportMachine, SetMachineKeys
 from node.model import CLUSTER_WIDE, CloudMachine, Done, Host, JoinToken, RefusedError, State
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.rules.configs import check_host_name
 from node.state.secrets import check_secret, drop_unused_keys
@@ -70,7 +71,7 @@ def create_machine(txn: Txn, command: CreateMachine) -> Done:
     if len(others) >= MAX_MACHINES:
         raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MAX_MACHINES} machines: remove one first")
     names = [*(row.name for row in others), *(host.name for host in txn.table(Host).values() if host.removed is None)]
-    if command.name.lower() in map(str.lower, names):
+    if lowercase(command.name) in map(lowercase, names):
         raise RefusedError("NotUnique", f"a host or a machine is already called {command.name}", "name")
     row = txn.new_row(CloudMachine, command)
     txn.put(row)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node.commands import AddBuiltInBalancer, CreateService, SingleCommand, UpdateEnvironment
 from node.model import BalancerConfig, Certificate, Container, Domain, Done, Environment, RefusedError, Service, Stack
+from node.model.casing import lowercase
 from node.state.confinement import allows_host_privileges
 from node.state.handlers import handles
 from node.state.protection import Protection, launches_in
@@ -130,9 +131,11 @@ def _check_api_domain(txn: Txn, old: Environment, new: Environment) -> None:
 def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
     """Keep users from creating the built-in balancer or its stack, and from turning either into something else."""
     if isinstance(new, Stack):
-        is_taken = (old is not None and old.name.lower() == BUILT_IN_STACK) != (new.name.lower() == BUILT_IN_STACK)
+        is_taken = (old is not None and lowercase(old.name) == BUILT_IN_STACK) != (
+            lowercase(new.name) == BUILT_IN_STACK
+        )
     elif old is None:
-        is_taken = is_built_in_balancer(new) or txn.table(Stack)[new.stack_id].name.lower() == BUILT_IN_STACK
+        is_taken = is_built_in_balancer(new) or lowercase(txn.table(Stack)[new.stack_id].name) == BUILT_IN_STACK
     else:
         is_taken = is_built_in_balancer(old) != is_built_in_balancer(new) or (
             is_built_in_balancer(new) and old.name != new.name

@@ -34,6 +34,7 @@ from node.model import (
     VolumeTask,
     control_plane_of,
 )
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.resources.addresses import parse_subnet
 from node.state.rules.configs import check_free_name
@@ -121,7 +122,7 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
         return  # It is known by its id.
     check_free_name(name, "environment")
     for other in txn.table(Environment).values():
-        if other.id != besides and other.removed is None and other.name.lower() == name.lower():
+        if other.id != besides and other.removed is None and lowercase(other.name) == lowercase(name):
             raise RefusedError("NotUnique", f"environment 1a{other.id} is already called {other.name}", "name")
 
 
@@ -145,9 +146,9 @@ def create_own_environment(txn: Txn, command: CreateOwnEnvironment) -> Done:
     """
     if is_member(txn, command.account_id):
         return Done("account", command.account_id)
-    taken = {row.name.lower() for row in txn.table(Environment).values() if row.removed is None}
+    taken = {lowercase(row.name) for row in txn.table(Environment).values() if row.removed is None}
     names = (command.name, *(f"{command.name}-{number}" for number in range(2, len(taken) + 3)))
-    free = next(name for name in names if name.lower() not in taken)
+    free = next(name for name in names if lowercase(name) not in taken)
     member = account_member(command.account_id, command.member_uuid, "owner")
     creator = command.account_id
     return create_environment(txn, CreateEnvironment(uuid=command.uuid, name=free, members=(member,), creator=creator))

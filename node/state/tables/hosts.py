@@ -37,6 +37,7 @@ from node.model import (
     RefusedError,
     Service,
 )
+from node.model.casing import lowercase
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
@@ -101,7 +102,7 @@ def _find(txn: Txn, node: NodeId) -> Host | None:
 def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
     check_host_name(name)
     for other in txn.table(Host).values():
-        if other.id != besides and other.removed is None and other.name.lower() == name.lower():
+        if other.id != besides and other.removed is None and lowercase(other.name) == lowercase(name):
             message = f"host 1h{other.id} at {other.address} is already called {other.name}: join with another --name"
             raise RefusedError("NotUnique", message, "name")
 

@@ -16,6 +16,7 @@ from node.commands import (
     UpdateRegistryCredential,
 )
 from node.model import Certificate, Done, LaunchConfig, RefusedError, Registry, RegistryCredential, Service
+from node.model.casing import lowercase
 from node.model.images import read_registry, registry_of
 from node.state.handlers import handles
 from node.state.rules.configs import check_free_name
@@ -174,7 +175,7 @@ def _check_certificate(txn: Txn, command: CreateCertificate | UpdateCertificate,
         check_free_name(command.name, "certificate")
         besides = command.id if isinstance(command, UpdateCertificate) else 0
         for other in txn.table(Certificate).values():
-            same = other.environment_id == environment_id and other.name.lower() == command.name.lower()
+            same = other.environment_id == environment_id and lowercase(other.name) == lowercase(command.name)
             if same and other.removed is None and other.id != besides:
                 raise RefusedError("NotUnique", f"certificate 1c{other.id} is already called {other.name}", "name")
     _check_length(command.cert, MAX_PEM, "cert")

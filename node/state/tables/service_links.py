@@ -9,6 +9,7 @@ import msgspec
 
 from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
 from node.model import Done, RefusedError, Service, ServiceLink, WantedLink
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.rules.configs import RESERVED_CONTAINER_NAMES
 from node.state.tables.services import changeable_service
@@ -149,5 +150,5 @@ def _check_link(txn: Txn, row: Service, wanted: WantedLink) -> None:
     if not all(_ALIAS.match(label) for label in lookup_name(wanted.name).split(".")):
         message = f"expected a name that can be looked up, such as db or db.internal, got {wanted.name!a}"
         raise RefusedError("InvalidCharacters", message, "name")
-    if wanted.name.lower() in RESERVED_CONTAINER_NAMES:
+    if lowercase(wanted.name) in RESERVED_CONTAINER_NAMES:
         raise RefusedError("InvalidOption", f"the name {wanted.name} is kept for a service of Corral", "name")

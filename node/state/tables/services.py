@@ -29,6 +29,7 @@ from node.model import (
     Sidekick,
     Stack,
 )
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.resources.service_ports import with_public_ports
 from node.state.resources.volumes import shared_folders
@@ -85,11 +86,11 @@ def _check_unique_name(txn: Txn, stack_id: int, name: str, what: str = "service"
     check_name(name, what)
     if not (besides and txn.table(Service)[besides].name == name):
         check_new_service_name(name)
-    of = txn.named.sidekicks.get((stack_id, name.lower()))
+    of = txn.named.sidekicks.get((stack_id, lowercase(name)))
     if of is not None:
         message = f"service {txn.table(Service)[of].name} of the stack has a sidekick {name} already"
         raise RefusedError("NotUnique", message, "name")
-    holder = txn.named.services.get((stack_id, name.lower()))
+    holder = txn.named.services.get((stack_id, lowercase(name)))
     if holder is not None and holder != besides:
         other = txn.table(Service)[holder]
         still = ", which is being removed: wait for that" if other.state == "removing" else ""

@@ -32,6 +32,7 @@ from node.model import (
     Stack,
     WantedLink,
 )
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.rules.configs import MAX_LABEL, RESERVED_STACK_NAMES, check_name
 from node.state.rules.kept_data import check_rename
@@ -54,9 +55,9 @@ def live_stack(txn: Txn, stack_id: int) -> Stack:
 
 def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 0) -> None:
     check_name(name, "stack")
-    holder = txn.named.stacks.get((environment_id, name.lower()))
-    if holder is None and txn.feature_level >= 5 and name.lower() in RESERVED_STACK_NAMES:
-        detail = f"the services of a stack {name} would hide domains such as example.{name.lower()} in DNS"
+    holder = txn.named.stacks.get((environment_id, lowercase(name)))
+    if holder is None and txn.feature_level >= 5 and lowercase(name) in RESERVED_STACK_NAMES:
+        detail = f"the services of a stack {name} would hide domains such as example.{lowercase(name)} in DNS"
         raise RefusedError("InvalidOption", f"{detail}: choose another name, such as {name}-1", "name")
     if holder is not None and holder != besides:
         other = txn.table(Stack)[holder]
@@ -70,7 +71,7 @@ def check_hides_no_domain(txn: Txn, written: Iterable[tuple[object, object]]) ->
     `written` has (old, new) rows. The rule is for requesters who cannot become root: others must be able to redeploy.
     """
     for old, new in written if txn.feature_level >= 5 else ():
-        stack = txn.table(Stack)[new.stack_id].name.lower() if isinstance(new, Service) else ""
+        stack = lowercase(txn.table(Stack)[new.stack_id].name) if isinstance(new, Service) else ""
         if stack in RESERVED_STACK_NAMES and (added := _dns_names(new) - _dns_names(old)):
             message = f"this would hide the domain {min(added)[:MAX_LABEL]}.{stack} in DNS: ask an administrator"
             raise RefusedError("Forbidden", message, "name")
@@ -80,7 +81,7 @@ def _dns_names(row: object) -> set[str]:
     if not isinstance(row, Service):
         return set()
     aliases = (alias for launch in launches_of(row.launch, row.sidekicks) for alias in launch.net_alias)
-    return {name.lower() for name in (row.name, *aliases)}
+    return {lowercase(name) for name in (row.name, *aliases)}
 
 
 @handles(CreateStack)
@@ -110,7 +111,7 @@ def add_services(
     own = {each.name: tuple(each.links.items()) for each in services if each.links}
     for name, pairs in (own | links).items():
         with prefix_refusals(name):
-            service_id = txn.named.services.get((stack.id, name.lower()))
+            service_id = txn.named.services.get((stack.id, lowercase(name)))
             if service_id is None:
                 raise RefusedError("InvalidReference", "the stack has no such service", "links")
             own_routes = routes.get(name, StackRoutes())
@@ -137,14 +138,14 @@ def prefix_refusals(service: str) -> Iterator[None]:
 
 
 def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str, ports: tuple[str, ...]) -> WantedLink:
-    name = "" if alias.lower() == target.rpartition("/")[2].lower() else alias
+    name = "" if lowercase(alias) == lowercase(target.rpartition("/")[2]) else alias
     return WantedLink(service_id=_target_id(txn, stack, target), name=name, ports=ports)
 
 
 def _target_id(txn: Txn, stack: Stack, target: str) -> int:
     other, _, name = target.rpartition("/")
-    stack_id = txn.named.stacks.get((stack.environment_id, other.lower())) if other else stack.id
-    service_id = None if stack_id is None else txn.named.services.get((stack_id, name.lower()))
+    stack_id = txn.named.stacks.get((stack.environment_id, lowercase(other))) if other else stack.id
+    service_id = None if stack_id is None else txn.named.services.get((stack_id, lowercase(name)))
     if service_id is None:
         message = (
             f"there is no service {target[: 2 * MAX_LABEL + 1]} to link to: expected one of the stack, or STACK/SERVICE"

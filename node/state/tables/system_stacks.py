@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import SYSTEM_STACK, Container, Done, Environment, RefusedError, Service, Stack, State, host_of_node
+from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.rules.configs import check_launch, check_name
 from node.state.txn import Txn
@@ -49,7 +50,7 @@ def keep_system_services(txn: Txn, command: c.KeepSystemServices) -> Done:
         if name in known:
             if known[name].state != "removing" and known[name].launch != launch:
                 txn.put(replace(known[name], launch=launch, builds={}))
-        elif (stack.id, name.lower()) not in txn.named.services:
+        elif (stack.id, lowercase(name)) not in txn.named.services:
             uuid = sha256(f"{command.uuid} {name}".encode()).hexdigest()[:32]
             place = {"environment_id": host.environment_id, "stack_id": stack.id}
             txn.put(txn.new_row(Service, command, uuid=uuid, name=name, launch=launch, state="activating", **place))
@@ -99,7 +100,7 @@ def _is_system_write(txn: Txn, row: Any, other: Any) -> bool:
     if isinstance(row, Container):
         return row.launch.is_system and (other is None or _protected_fields(row) != _protected_fields(other))
     stack = txn.table(Stack)[row.stack_id] if isinstance(row, Service) else row
-    if not isinstance(stack, Stack) or stack.name.lower() != SYSTEM_STACK:
+    if not isinstance(stack, Stack) or lowercase(stack.name) != SYSTEM_STACK:
         return False
     return txn.table(Environment)[stack.environment_id].orchestration == "kubernetes"
 

@@ -43,6 +43,7 @@ from node.model import (
     UpgradePace,
     UsualPace,
 )
+from node.model.casing import lowercase
 from node.state.builds import is_current_version, needed_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
@@ -356,13 +357,13 @@ def _is_working(txn: Txn, row: Container) -> bool:
 
 def _upgraded_sidekicks(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, ...]:
     """Return the sidekicks of a service with those that an upgrade names changed."""
-    found = {each.name.lower(): each for each in service.sidekicks}
+    found = {lowercase(each.name): each for each in service.sidekicks}
     for each in wanted:
-        before = found.get(each.name.lower())
+        before = found.get(lowercase(each.name))
         if before is None:
             message = f"service {service.name} has no sidekick {each.name[:MAX_LABEL]}, and an upgrade adds none"
             raise RefusedError("InvalidOption", message, "secondaryLaunchConfigs")
-        found[each.name.lower()] = Sidekick(name=before.name, launch=keep_public_ports(each.launch, before.launch))
+        found[lowercase(each.name)] = Sidekick(name=before.name, launch=keep_public_ports(each.launch, before.launch))
     return tuple(found.values())
 
 

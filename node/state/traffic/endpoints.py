@@ -11,6 +11,7 @@ import msgspec
 
 from dns.zone import DEFAULT_DOMAIN, MAX_NAME_CHARS
 from node.model import CatalogSource, Container, LaunchConfig, LoginProvider, Service
+from node.model.casing import lowercase
 from node.state.rules.published import wanted_ports
 from node.state.traffic.listeners import parse_link_rule
 from node.state.traffic.traefik import read_labels
@@ -48,7 +49,7 @@ def endpoints_at(address: str, default_port: str = "") -> Iterator[str]:
 
     A domain without a port, such as quay.io, leads to no port and no stack: nearly all of those are outside.
     """
-    found = _AUTHORITY.match(address.lower())
+    found = _AUTHORITY.match(lowercase(address))
     if found is None or not 0 < len(host := found[1].rstrip(".")) <= MAX_NAME_CHARS:
         return
     port, labels = found[2] or default_port, host.split(".")
@@ -56,7 +57,7 @@ def endpoints_at(address: str, default_port: str = "") -> Iterator[str]:
     for cut in range(1, len(labels)):  # The wildcards of load balancers.
         yield from (".".join(("*", *labels[cut:])), ".".join((*labels[:cut], "*")))
     is_plain = address.startswith("http://")
-    if port or len(labels) == 1 or labels[-1].isdigit():
+    if port or len(labels) == 1 or re.fullmatch("[0-9]+", labels[-1]):
         yield from (f":{port}",) if port else (":80", ":443")
     if (port or is_plain) and len(labels) == 2:
         yield stack_endpoint(labels[-1])
@@ -64,7 +65,7 @@ def endpoints_at(address: str, default_port: str = "") -> Iterator[str]:
 
 def stack_endpoint(name: str) -> str:
     """Return the endpoint for the names of all services, sidekicks and aliases in the stack `name`."""
-    return f"*.{name.lower()}.{DEFAULT_DOMAIN}"
+    return f"*.{lowercase(name)}.{DEFAULT_DOMAIN}"
 
 
 def requested_domains(row: Service | Container) -> set[str]:

@@ -8,6 +8,7 @@ from ipaddress import IPv4Address
 
 from dns.zone import MAX_NAME_CHARS
 from node.model import ExternalTarget, LaunchConfig, RefusedError
+from node.model.casing import lowercase
 from node.state.rules.health_checks import check_health_check
 
 MAX_EXTERNAL_ADDRESSES = 64
@@ -18,7 +19,7 @@ _HOSTNAME = re.compile(rf"(?:{_LABEL}\.)*(?![0-9]){_LABEL}\Z")
 
 def dns_name(target: ExternalTarget) -> str:
     """Return the host name as DNS compares it: lower-case, without the last dot."""
-    return target.hostname.lower().removesuffix(".")
+    return lowercase(target.hostname).removesuffix(".")
 
 
 def check_external(target: ExternalTarget) -> None:

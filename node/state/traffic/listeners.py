@@ -13,6 +13,7 @@ from functools import lru_cache
 import msgspec
 
 from node.model import LaunchConfig, ListenerProtocol
+from node.model.casing import lowercase
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.published import parse_port
 
@@ -99,7 +100,7 @@ def parse_link_rule(text: str) -> LinkRule:
     if match is None or len(text) > MAX_LINK_RULE:
         raise ValueError(f"expected [host][:source port][/path][=target port] as a rule, got {text[:80]!a}")
     parts = match.groupdict()
-    host, path = (parts.get("host") or "").lower(), parts.get("path") or ""
+    host, path = lowercase(parts.get("host") or ""), parts.get("path") or ""
     check_host_and_path(host, path)
     source, target = (_port(each, "a rule") if each else None for each in (parts.get("source"), parts["target"]))
     return LinkRule(hostname=host, source_port=source, path=path, target_port=target)

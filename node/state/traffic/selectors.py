@@ -11,6 +11,7 @@ from functools import lru_cache
 import msgspec
 
 from node.model import Container, RefusedError, Service
+from node.model.casing import lowercase
 
 MAX_SELECTOR = 1024
 """Maximum length of a selector, in characters."""
@@ -53,11 +54,11 @@ def parse_selector(text: str) -> tuple[SelectorTerm, ...]:
 
 
 def _term_of(found: re.Match[str]) -> SelectorTerm:
-    operator = (found["sign"] or found["word"] or "").lower()
+    operator = lowercase(found["sign"] or found["word"] or "")
     if not operator:
-        return SelectorTerm(found["key"].lower())
-    values = (found["value"] if found["sign"] else found["values"]).lower().split(",")
-    return SelectorTerm(found["key"].lower(), frozenset(map(str.strip, values)), operator in ("!=", "notin"))
+        return SelectorTerm(lowercase(found["key"]))
+    values = lowercase(found["value"] if found["sign"] else found["values"]).split(",")
+    return SelectorTerm(lowercase(found["key"]), frozenset(map(str.strip, values)), operator in ("!=", "notin"))
 
 
 def check_selector(text: str, field: str) -> None:
@@ -79,9 +80,9 @@ def select(selectors: Iterable[str], labelled: Iterable[tuple[int, Mapping[str, 
     having = {term.key: defaultdict[str | None, set[int]](set) for terms in parsed.values() for term in terms}
     for row_id, labels in labelled if having else ():
         for key, value in labels.items():
-            if (by_value := having.get(key.lower())) is not None:
+            if (by_value := having.get(lowercase(key))) is not None:
                 by_value[None].add(row_id)
-                by_value[value.lower()].add(row_id)
+                by_value[lowercase(value)].add(row_id)
 
     def holders(term: SelectorTerm) -> set[int]:
         named = set[int]().union(*(having[term.key].get(each, ()) for each in term.values))
@@ -107,7 +108,7 @@ def adopts(service: Service, row: Container) -> bool:
 
 def label_keys(labels: Mapping[str, str]) -> set[str]:
     """Return the keys under which labels can be indexed: `k` and `k=v` for each, in lower case."""
-    return {text.lower() for key, value in labels.items() for text in (key, f"{key}={value}")}
+    return {lowercase(text) for key, value in labels.items() for text in (key, f"{key}={value}")}
 
 
 def selector_keys(selector: str) -> list[str]:

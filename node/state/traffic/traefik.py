@@ -15,6 +15,7 @@ from itertools import permutations
 import msgspec
 
 from node.model import NO_OPTIONS, Domain, LaunchConfig
+from node.model.casing import lowercase
 from node.state.rules.domains import MAX_DOMAINS, find_domain_fault, route_of, single_port
 from node.state.traffic.traefik_middlewares import read_middlewares
 
@@ -49,14 +50,14 @@ def is_traefik(launch: LaunchConfig) -> bool:
 
 def read_labels(launch: LaunchConfig, feature_level: int = 5) -> LabelDomains:
     """Return the domains that Traefik's labels stand for. Below feature level 5, no middleware is understood."""
-    labels = tuple((key.lower(), value) for key, value in launch.labels.items() if key[:8].lower() == "traefik.")
+    labels = tuple((lowercase(key), value) for key, value in launch.labels.items() if lowercase(key[:8]) == "traefik.")
     return _read(labels, single_port(launch), feature_level >= 5) if labels else LabelDomains()
 
 
 @lru_cache(maxsize=1024)
 def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None, reads_middlewares: bool) -> LabelDomains:
     labels = dict(sorted(pairs))
-    if labels.get("traefik.enable", "").lower() in ("false", "f", "0"):
+    if lowercase(labels.get("traefik.enable", "")) in ("false", "f", "0"):
         return LabelDomains()
     services, middlewares = _group(labels, "http.services"), _group(labels, "http.middlewares")
     routers = _group(labels, "http.routers")
@@ -132,7 +133,7 @@ def _group(labels: Options, kind: str) -> dict[str, dict[str, str]]:
 
 
 def _names(text: str) -> list[str]:
-    return [each.strip().lower().removesuffix("@docker") for each in text.split(",") if each.strip()]
+    return [lowercase(each.strip()).removesuffix("@docker") for each in text.split(",") if each.strip()]
 
 
 def _only_redirects(router: Options, middlewares: Mapping[str, Options]) -> bool:
@@ -204,7 +205,7 @@ def _parse_expression(tokens: list[str]) -> Matches:
 def _operand(tokens: list[str]) -> Matches:
     token = tokens.pop()
     if token.startswith("Host("):
-        return [(name.lower().removesuffix("."), "") for name in _TEXT.findall(token)]
+        return [(lowercase(name).removesuffix("."), "") for name in _TEXT.findall(token)]
     if token.startswith("PathPrefix("):
         return [("", "" if path == "/" else path) for path in _TEXT.findall(token)]
     if token == "(":

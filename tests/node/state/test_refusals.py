@@ -59,6 +59,7 @@ def test_short_refusal_stays_as_it_is() -> None:
 def test_no_result_depends_on_which_characters_an_interpreter_knows(path: Path) -> None:
     """Hosts may run several releases of Python: each has another Unicode, and `repr` escapes what it does not know."""
     assert re.findall(r"![rs]\}|\brepr\(|\.is(?:printable|alpha|alnum)\(|\\w", path.read_text()) == []
+    assert re.findall(r"\.(?:lower|casefold)\b", path.read_text()) == [], "use node.model.casing"
 
 
 @pytest.mark.parametrize(
