@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from node.cli.errors import CliError
+from node.runtime.tls import client_context
 
 PEM = "-----BEGIN CERTIFICATE-----"
 """The first line of a certificate in PEM format."""
@@ -74,7 +75,7 @@ def digest_of(pem: str) -> str:
 def make_trust_context(authority: str | None) -> ssl.SSLContext:
     """Return a TLS context that trusts only the CA in this PEM text, or the system's CAs for None."""
     try:
-        return ssl.create_default_context(cadata=authority)
+        return client_context(authority)
     except (ssl.SSLError, ValueError) as error:
         raise CliError("the authority's certificate cannot be read", str(error), _CA_HINT) from None
 

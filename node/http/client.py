@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 import trio
 
 from node.http.h11_patch import prevent_backtracking
+from node.runtime.tls import client_context
 
 # Otherwise httpx imports its own command line, and with it click and rich.
 sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
@@ -51,7 +52,7 @@ class FetchResponse:
 def tls_context(authority: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the given CA in PEM format, or the host's CAs if `authority` is empty."""
     try:
-        return ssl.create_default_context(cadata=authority or None)
+        return client_context(authority or None)
     except (ssl.SSLError, ValueError, TypeError):
         raise FetchError("certificate", "the authority is not a certificate in PEM format") from None
 

@@ -15,6 +15,7 @@ from ldap3.core.exceptions import LDAPCommunicationError
 
 from node.auth.providers.provider import LoginRefused, ProviderError
 from node.runtime.logs import describe_error
+from node.runtime.tls import client_context
 
 Encryption = Literal["ldaps", "starttls", "plain"]
 RESPONSE_TIMEOUT = 5
@@ -176,10 +177,9 @@ def connect(
     LdapConnection.
     """
     try:
-        context = ssl.create_default_context(cadata=authority or None)
+        context = client_context(authority or None)
     except (ssl.SSLError, TypeError, ValueError):
         raise ProviderError("certificate", "certificateAuthority is no certificate: give it in PEM") from None
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     errors = []
     for host, port in addresses:
         with closing(LdapConnection(host, port, timeout, account)) as connection:

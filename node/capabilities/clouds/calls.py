@@ -5,6 +5,7 @@ import os
 import re
 import ssl
 from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -13,6 +14,7 @@ import msgspec
 
 from node.capabilities.clouds.cloud import REQUEST_TIMEOUT, CloudError, CloudSettings
 from node.http.client import FetchError, environment_proxy, fetch
+from node.runtime.tls import client_context
 
 MAX_RESPONSE_BYTES = 16 * 2**20
 MAX_PAGES = 50
@@ -67,7 +69,7 @@ def sanitize_errors(method: Callable[Concatenate[_D, _P], _R]) -> Callable[Conca
 def _tls_context() -> ssl.SSLContext:
     """Return a TLS context that trusts the CAs named in the environment, or else those of certifi."""
     path = os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE") or certifi.where()
-    return ssl.create_default_context(capath=path) if os.path.isdir(path) else ssl.create_default_context(cafile=path)
+    return client_context(path=Path(path))
 
 
 def send(

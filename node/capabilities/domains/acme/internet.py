@@ -23,6 +23,7 @@ from node.http.rendering import render_request
 from node.model import ORDER_MS, DnsProvider
 from node.network.names.resolvers import HostResolvers
 from node.runtime.processes import ProgramLimitError, run_program
+from node.runtime.tls import client_context
 
 CHECK_TIMEOUT = 10.0
 """Seconds allowed for resolving a domain, and again for probing its addresses."""
@@ -31,7 +32,7 @@ MAX_ADDRESSES = 32
 MAX_RESPONSE_BYTES = 16 * 1024
 ORDER_TIMEOUT = ORDER_MS / 1000 - 30
 """Seconds that the child process gets for one order."""
-_system_context = cache(ssl.create_default_context)
+_system_context = cache(client_context)
 
 
 class DnsChallenge(msgspec.Struct, frozen=True, kw_only=True):

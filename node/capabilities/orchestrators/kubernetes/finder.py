@@ -15,6 +15,7 @@ import trio
 from node.capabilities.orchestrators.kubernetes import layout
 from node.capabilities.orchestrators.kubernetes.client import AS_CORRAL, JsonClient
 from node.ports import Connection, EngineError, OrchestratorError
+from node.runtime.tls import client_context
 
 PROBE_TIMEOUT = 3.0
 CONNECT_TIMEOUT = 10.0
@@ -75,7 +76,7 @@ class TlsDialer:
     def _tls(self) -> ssl.SSLContext:
         written = self._own.stat().st_mtime_ns
         if self._context is None or self._context[0] != written:
-            context = ssl.create_default_context(cafile=self._ca)
+            context = client_context(path=self._ca)
             context.load_cert_chain(self._own)
             self._context = written, context
         return self._context[1]
