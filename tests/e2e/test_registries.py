@@ -36,7 +36,8 @@ def registry(day: Day) -> Iterator[Cluster]:
     (folder / "config.yml").write_text(CONFIG.format(folder=folder, address=REGISTRY))
     command = ["docker-registry", "serve", str(folder / "config.yml")]
     served = [lab.spawn(host, command, lab.log_path(host, "registry")) for host in HOSTS]
-    eventually(lambda: all("listening on" in each.output() for each in served), "the registries listen")
+    ask = ["curl", "-s", "--noproxy", "*", f"http://{REGISTRY}/v2/"]  # The log says "listening" before the bind.
+    eventually(lambda: not any(lab.exec(host, ask, check=False).returncode for host in HOSTS), "the registries answer")
     push(day, folder / "docker")
     yield day.cluster
     for row in day.cluster.rows("h1", "containers"):
