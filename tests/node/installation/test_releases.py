@@ -1,6 +1,7 @@
 """A wheel becomes a release beside the others, without a package index, whole or not at all."""
 
 import subprocess
+import sys
 import zipfile
 from pathlib import Path
 
@@ -29,7 +30,9 @@ def test_wheel_is_installed_once_with_the_dependencies_that_run_here(tmp_path: P
     assert (place.current_release(), find_install_dir(place.current)) == (release, place)
     assert subprocess.check_output([place.program, "--version"], text=True) == f"Corral {VERSION}\n"
     subprocess.run([release / "bin" / "python", "-I", "-c", "import node.daemon, node.engine.dockerd"], check=True)
-    assert dict(pack_dependencies(release)) == dict(pack_dependencies()), "it can hand them on"
+    unneeded = ("typing_extensions-",) if sys.version_info >= (3, 13) else ()  # Only the development tools need it.
+    needed = {name: content for name, content in pack_dependencies() if not name.startswith(unneeded)}
+    assert dict(pack_dependencies(release)) == needed, "it can hand them on"
     (release / "untouched").touch()
     assert install_release(place, wheel) == release
     assert (release / "untouched").exists()

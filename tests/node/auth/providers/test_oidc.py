@@ -52,7 +52,9 @@ class Liar:
             self.asked, now = fields, int(time.time())
             honest = {"iss": self.issuer, "aud": CLIENT, "sub": "17", "nonce": "nonce", "iat": now, "exp": now + 60}
             claims = {name: value for name, value in (honest | self.claims).items() if value is not None}
-            tokens = {"access_token": "a", "refresh_token": "r", "id_token": jwt.encode(claims, *self.signer)}
+            secret, algorithm = self.signer
+            key = "" if algorithm == "none" else jwt.Key.load(secret, algorithm)
+            tokens = {"access_token": "a", "refresh_token": "r", "id_token": jwt.encode(claims, key, algorithm)}
             return (400, self.tokens, {}) if "error" in self.tokens else (200, tokens | self.tokens, {})
         found = {f"{name}_endpoint": f"{self.issuer}/{name}" for name in ("authorization", "token", "userinfo")}
         found |= {"issuer": self.issuer, "jwks_uri": f"{self.issuer}/keys", **self.discovery}
