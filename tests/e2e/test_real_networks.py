@@ -62,7 +62,8 @@ def test_overlay_follows_a_path_that_drops_large_packets(hosts: Cluster, mode: s
     for host in HOSTS:
         hosts.lab.resume(host)
     eventually(lambda: gets_large_file(hosts, "h1", "h2") and gets_large_file(hosts, "h2", "h1"), "large files arrive")
-    assert " mtu 13" in shell(hosts, "h1", "ip route")
+    # The limit of one end suffices for TCP, so h1 may not have measured yet.
+    eventually(lambda: " mtu 13" in shell(hosts, "h1", "ip route"), "h1 limits its routes")
     eventually(lambda: "carries" not in hosts.node("h1", "doctor", check=False), "the doctor is content")
     set_path(1500)
     eventually(lambda: " mtu " not in shell(hosts, "h1", "ip route"), "the limit is lifted")
