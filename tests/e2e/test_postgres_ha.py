@@ -73,8 +73,17 @@ class Database:
 
         All are asked at once: otherwise a slow failure could join the outages of two members into one sample.
         """
+
+        def status_of(host: str) -> int:
+            status, _ = self.request(host, kind, CHECKS[kind][1])
+            if (kind, status) == ("etcd", 503):
+                # A leader that stops hands over in a few milliseconds, and the others fail the reads under way.
+                time.sleep(0.1)
+                status, _ = self.request(host, kind, CHECKS[kind][1])
+            return status
+
         with ThreadPoolExecutor(len(hosts := self.world.hosts)) as pool:
-            statuses = list(pool.map(lambda host: self.request(host, kind, CHECKS[kind][1])[0], hosts))
+            statuses = list(pool.map(status_of, hosts))
         return frozenset(host for host, status in zip(hosts, statuses, strict=True) if status != 200)
 
     def wait_whole(self) -> str:
