@@ -175,12 +175,11 @@ class LabWorld:
         self.lab.heal(host)
 
     def _fill(self, host: str, rng: Random) -> None:
-        with self._data(host).joinpath(FILLER).open("wb") as filler, suppress(OSError):
+        with self._data(host).joinpath(FILLER).open("wb", buffering=0) as filler:
             for block in (1024 * 1024, 4096):
                 with suppress(OSError):
                     while True:
                         filler.write(bytes(block))
-                        filler.flush()
 
     def _empty(self, host: str) -> None:
         self._data(host).joinpath(FILLER).unlink(missing_ok=True)
