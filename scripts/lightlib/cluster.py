@@ -343,7 +343,8 @@ def _start(program: Program, within: Sequence[str] = (), *, is_cold: bool = Fals
     with program.stdin.open("rb") as given, program.stdout.open("wb") as out, program.stderr.open("wb") as err:
         if _may_fork and not is_cold and not within and program.cwd == ROOT:
             return Fork(program)
-        command = [*within, sys.executable, "-m", "node", *program.words]
+        own = program.cwd / "venv/bin/python"  # An earlier release may have its own: see releases.py.
+        command = [*within, str(own) if own.exists() else sys.executable, "-m", "node", *program.words]
         return subprocess.Popen(command, cwd=program.cwd, stdin=given, stdout=out, stderr=err, env=program.variables)
 
 

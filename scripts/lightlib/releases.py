@@ -8,6 +8,8 @@ from scripts.lightlib.cluster import ROOT
 
 PREVIOUS = "497f6cf37822cefdd6f2cfa44849217f2864443e"
 """The commit of the release that this one upgrades from: 0.4.0, of feature level 4."""
+SYSTEM_PYTHON = "/usr/bin/python3"
+"""What scripts/install has given to the hosts of earlier releases.  An upgrade keeps the interpreter."""
 
 
 class NoHistoryError(Exception):
@@ -38,6 +40,14 @@ def install_release(commit: str, folder: Path) -> Path:
     """Build the wheel of a commit and install it; return the folder to start nodes in.  Works offline."""
     _pip("install", "--target", folder / "installed", build_wheel(commit, folder))
     return folder / "installed"
+
+
+def install_on_system_python(commit: str, folder: Path) -> Path:
+    """Like `install_release`, for a release that cannot run on this Python.  It downloads the release's libraries."""
+    venv = folder / "installed/venv"
+    subprocess.run([SYSTEM_PYTHON, "-m", "venv", venv], check=True)
+    subprocess.run([venv / "bin/pip", "install", "--quiet", build_wheel(commit, folder)], check=True)
+    return venv.parent
 
 
 def _pip(*words: str | Path) -> None:

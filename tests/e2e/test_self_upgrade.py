@@ -21,7 +21,7 @@ from node.state.rules.affinity import HOST_LABEL, ON_HOST
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.shop import PROJECT, ShopClient, copy_project
 from scripts.lightlib.cluster import ROOT
-from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
+from scripts.lightlib.releases import PREVIOUS, SYSTEM_PYTHON, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
 from tests.e2e.test_database import SERVER, Database
 from tests.fakes.releases import CANNOT_START, write_wheel
@@ -39,8 +39,6 @@ import pathlib, sys
 from node.installation.releases import InstallDir, install_release
 print(install_release(InstallDir(pathlib.Path(sys.argv[1])), pathlib.Path(sys.argv[2])))
 """
-SYSTEM_PYTHON = "/usr/bin/python3"
-"""What scripts/install has given to the hosts of the previous release.  An upgrade keeps the interpreter."""
 LOAD = """
 import itertools, socket, sys, time
 from dnslib import DNSRecord

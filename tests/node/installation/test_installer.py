@@ -12,7 +12,7 @@ import pytest
 from node.config import VERSION
 from node.installation.installer import PACKAGES, link_commands
 from node.installation.layout import InstallDir
-from node.installation.wheels import NAME, make_wheel, pack_dependencies
+from node.installation.wheels import NAME, make_wheel
 
 pytestmark = pytest.mark.tier(2)
 
@@ -92,8 +92,9 @@ def test_install_goes_over_a_plain_environment_and_over_itself(tmp_path: Path) -
     program(place.path / "bin" / "corral")
     (place.path / "pyvenv.cfg").touch()
     index.mkdir()
-    for name, content in pack_dependencies():
-        (index / name).write_bytes(content)
+    (index / NAME).write_bytes(make_wheel())
+    download = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3", "download", "--quiet", NAME]
+    subprocess.run(download, cwd=index, check=True)  # The installer takes the system's Python.
     done = install(tmp_path, PIP_FIND_LINKS=str(index))
     assert (done.returncode, "corral start --detach" in done.stdout) == (0, True), done.stderr
     assert all(each.stat().st_mode & 0o004 for each in (place.path / "releases").rglob("*")), "all users can run it"
