@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import ClassVar, Literal, get_args
 
 from node.model import Host, LaunchConfig, Service, State
+from node.model.casing import lowercase
 from node.plan.leader.placement.filters import Filter, host_filters, shorten_name
 from node.state import Allocations
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
@@ -30,7 +31,7 @@ class HostLabels(Filter):
     are_wanted: bool
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        have = {f"{name}={value}".lower() for name, value in host.rule_labels.items()}
+        have = {lowercase(f"{name}={value}") for name, value in host.rule_labels.items()}
         violated = next((pair for pair in self.pairs if (pair in have) != self.are_wanted), None)
         if violated is not None and violated.startswith(ON_HOST):
             return f"{'not ' if self.are_wanted else ''}called {shorten_name(violated.removeprefix(ON_HOST))}"

@@ -54,6 +54,11 @@ def test_rules_choose_the_host(rules: dict[str, str], host_id: int | None) -> No
         assert chosen(state, *rows, config=ruled(**rules), service_id=1).host_id == host_id
 
 
+def test_rule_matches_a_label_with_a_letter_that_not_every_python_knows() -> None:
+    state = done(labelled(), UpdateHost(id=3, labels={"site": "\ua7cc"}))
+    assert chosen(state, config=ruled(host_label="site=\ua7cc"), service_id=1).host_id == 3
+
+
 def test_refusal_counts_the_hosts_and_names_the_label() -> None:
     assert refused(labelled(), config=ruled(host_label="ssd=true,gpu=true")) == (
         "no host fits: 2 of 3 hosts are without the label ssd=true (h1, h3), 1 is without the label gpu=true (h2): "
