@@ -1,5 +1,6 @@
 """What a state remembers of a change that was refused is small, whatever the change quotes."""
 
+import ast
 import re
 from pathlib import Path
 from random import Random
@@ -60,6 +61,15 @@ def test_no_result_depends_on_which_characters_an_interpreter_knows(path: Path) 
     """Hosts may run several releases of Python: each has another Unicode, and `repr` escapes what it does not know."""
     assert re.findall(r"![rs]\}|\brepr\(|\.is(?:printable|alpha|alnum)\(|\\w", path.read_text()) == []
     assert re.findall(r"\.(?:lower|casefold)\b", path.read_text()) == [], "use node.model.casing"
+
+
+@pytest.mark.parametrize(
+    "path", sorted(Path("node/state").rglob("*.py")) + sorted(Path("node/model").glob("*.py")), ids=str
+)
+def test_character_classes_of_patterns_are_ascii(path: Path) -> None:
+    """Without `re.ASCII`, they match the digits and letters of the interpreter's Unicode."""
+    for statement in map(ast.unparse, ast.parse(path.read_text()).body):
+        assert not re.search(r"\\[bdw]", statement, re.IGNORECASE) or "re.ASCII" in statement, statement
 
 
 @pytest.mark.parametrize(
