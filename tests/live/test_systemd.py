@@ -1,7 +1,6 @@
 """A host's life under a real systemd, without a package index: from the pasted line to `uninstall`."""
 
 import json
-import subprocess
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -9,13 +8,12 @@ from pathlib import Path
 import pytest
 
 from node.capabilities.volumes.backups.locks import LockHolders
-from node.installation.wheels import NAME, make_wheel
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib.systemd import SystemdHost
-from scripts.lightlib.releases import SYSTEM_PYTHON
 from tests.e2e.traces import LOOK
 from tests.e2e.traffic import check_traffic
 from tests.labs import own_lab
+from tests.live.system_python import install_on_system_python
 
 pytestmark = pytest.mark.tier(4)
 
@@ -36,15 +34,6 @@ place.make_current(releases.install_release(place, Path("/run/other.whl")))
 def cluster() -> Iterator[Cluster]:
     with own_lab("systemd", 2) as lab:
         yield Cluster(lab)
-
-
-@pytest.fixture
-def program(tmp_path: Path) -> str:
-    """`corral` on the system's Python: the libraries that the first host hands out must fit the host that joins."""
-    (tmp_path / NAME).write_bytes(make_wheel())
-    subprocess.run([SYSTEM_PYTHON, "-m", "venv", tmp_path / "venv"], check=True)
-    subprocess.run([tmp_path / "venv/bin/pip", "install", "--quiet", tmp_path / NAME], check=True)
-    return str(tmp_path / "venv/bin/corral")
 
 
 def shown(host: SystemdHost, name: str) -> str:
@@ -117,9 +106,9 @@ def install_as_the_daemon_would(host: SystemdHost) -> None:
 
 
 def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_trace(
-    cluster: Cluster, program: str
+    cluster: Cluster, tmp_path: Path
 ) -> None:
-    cluster.launch("h1", [program, "start"])
+    cluster.launch("h1", [install_on_system_python(tmp_path), "start"])
     host = SystemdHost(cluster.lab, "h2")
     host.run("docker volume create mine")
     before = host.run(f"{FILES}; {LOOK}", check=False).stdout
