@@ -4,40 +4,42 @@
 replicas would then disagree about whether two names are the same.
 """
 
-import re
-
-_NEWER = re.compile(
-    "(["
-    "\u0897\u0ece\u1acf-\u1add\u1ae0-\u1aeb\u1c89-\u1c8a\ua7cb-\ua7cf\ua7d2\ua7d4\ua7da-\ua7dc\ua7f1\U00010d4e"
-    "\U00010d50-\U00010d65\U00010d69-\U00010d6d\U00010d6f-\U00010d85\U00010ec5\U00010efa-\U00010eff\U00011241"
-    "\U000113bb-\U000113c0\U000113ce\U000113d0\U000113d2\U000113e1-\U000113e2\U00011b60\U00011b62-\U00011b64"
-    "\U00011b66\U00011dd9\U00011f00-\U00011f01\U00011f36-\U00011f3a\U00011f40\U00011f42\U00011f5a"
-    "\U00013439-\U00013440\U00013447-\U00013455\U0001611e-\U00016129\U0001612d-\U0001612f\U00016d40-\U00016d42"
-    "\U00016d6b-\U00016d6c\U00016ea0-\U00016eb8\U00016ebb-\U00016ed3\U00016ff2-\U00016ff3\U0001df25-\U0001df2a"
-    "\U0001e030-\U0001e06d\U0001e08f\U0001e4eb-\U0001e4ef\U0001e5ee-\U0001e5ef\U0001e6e3\U0001e6e6"
-    "\U0001e6ee-\U0001e6ef\U0001e6f5\U0001e6ff"
-    "]+)"
-)
-"""The Cased and Case_Ignorable characters that were added after Unicode 14.  A test keeps this complete."""
-_RECLASSIFIED = str.maketrans({"\u0295": "a", "\U0001171e": "'"})
-"""Substitutes for the two characters that have lost the property Cased or Case_Ignorable since Unicode 14."""
-_SIGMA = re.compile("([σς])")
+_NEWER = """
+    0897 0ECE 1ACF..1ADD 1AE0..1AEB 1C89..1C8A A7CB..A7CF A7D2 A7D4 A7DA..A7DC A7F1 10D4E 10D50..10D65 10D69..10D6D
+    10D6F..10D85 10EC5 10EFA..10EFF 11241 113BB..113C0 113CE 113D0 113D2 113E1..113E2 11B60 11B62..11B64 11B66 11DD9
+    11F00..11F01 11F36..11F3A 11F40 11F42 11F5A 13439..13440 13447..13455 1611E..16129 1612D..1612F 16D40..16D42
+    16D6B..16D6C 16EA0..16EB8 16EBB..16ED3 16FF2..16FF3 1DF25..1DF2A 1E030..1E06D 1E08F 1E4EB..1E4EF 1E5EE..1E5EF
+    1E6E3 1E6E6 1E6EE..1E6EF 1E6F5 1E6FF
+"""
+"""The Cased and Case_Ignorable code points that were added after Unicode 14.  A test keeps this complete."""
+_SUBSTITUTES = {
+    **{
+        code: " "
+        for span in _NEWER.split()
+        for code in range(int(span.partition("..")[0], 16), int(span.rpartition("..")[2], 16) + 1)
+    },
+    0x0295: "a",  # No longer Cased.
+    0x1171E: "'",  # No longer Case_Ignorable.
+}
+"""Code point → an ASCII character with the properties that it had in Unicode 14.  `str.lower` changes none of them."""
 
 
 def lowercase(text: str) -> str:
     """Return `text` in lower case as defined by Unicode 14, which is what `str.lower` returns on Python 3.11.
 
     Whether Σ becomes σ or ς depends on the properties of its neighbours (Unicode Standard, section 3.13, Final_Sigma).
+    Labels can be long, so this makes a fixed number of passes and runs no Python code per character.
     """
     if text.isascii():
         return text.lower()
-    parts = _SIGMA.split(_lower_between_newer(text))
-    parts[1::2] = _SIGMA.findall(_lower_between_newer(text.translate(_RECLASSIFIED)))
-    return "".join(parts)
+    text = text.replace("İ", "İ".lower())  # The only character whose lower case is longer.
+    masked = text.translate(_SUBSTITUTES)
+    if masked == text:
+        return text.lower()
+    # Apply to `text` the bits that lowering flips in `masked`; these are none where a substitute stands.
+    lowered = _as_number(text) ^ _as_number(masked) ^ _as_number(masked.lower())
+    return lowered.to_bytes(4 * len(text), "big").decode("utf-32-be", "surrogatepass")
 
 
-def _lower_between_newer(text: str) -> str:
-    """Apply `str.lower` to the text between newer characters, which so act as unassigned ones."""
-    parts = _NEWER.split(text)
-    parts[::2] = map(str.lower, parts[::2])
-    return "".join(parts)
+def _as_number(text: str) -> int:
+    return int.from_bytes(text.encode("utf-32-be", "surrogatepass"), "big")
