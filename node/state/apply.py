@@ -214,7 +214,7 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
 
     This is skipped if the leader or a host has made only routine writes: no rule here may be about those.
     """
-    check_bounds(command, txn.changed_since(before))
+    check_bounds(command, txn.changed_since(before), txn.feature_level)
     system_stacks.check_system_stack(txn, command, txn.changed_since(before))
     sync_selected_links(txn, txn.changed_since(before))
     if protection is not None:

@@ -4,6 +4,7 @@ A *value* is an entry of a list or map, at any depth. New types and fields are c
 up to 120 values, 15 labels and 180 characters of scheduler rules.
 """
 
+import sys
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
@@ -34,6 +35,11 @@ MAX_RULES = 4096
 """Maximum total characters of a row's scheduler affinity labels."""
 MAX_VOLUMES = 128
 """Maximum volumes of a row; like labels, each is indexed for each container."""
+MAX_NON_ASCII = 4096
+"""Maximum total length of those labels of a row that contain a non-ASCII character, from feature level 5 on.
+
+The scheduler converts all labels of each container to lower case, which takes about 50 times longer for such text.
+"""
 
 MAX_PORT_SEARCHES = 20
 """Most searches for free host ports that the services of one stack may require; each search covers all hosts.
@@ -80,47 +86,52 @@ _NESTED = (dict, list, tuple, msgspec.Struct)
 
 
 class RowSize(NamedTuple):
-    """The size of a row: its numbers of values, labels and volumes, and the characters of its affinity rules."""
+    """The size of a row: its numbers of values, labels and volumes, and the characters of two kinds of label."""
 
     values: int = 0
     labels: int = 0
     rules: int = 0
+    """Characters of affinity rules."""
     volumes: int = 0
+    non_ascii: int = 0
+    """Characters of the labels that are not pure ASCII."""
 
 
-BOUNDS = RowSize(MAX_VALUES, MAX_LABELS, MAX_RULES, MAX_VOLUMES)
+BOUNDS = RowSize(MAX_VALUES, MAX_LABELS, MAX_RULES, MAX_VOLUMES, MAX_NON_ASCII)
 _REFUSALS = (
     ("entries in all its lists and maps", "put long lists into a file of the image or into a secret", None),
     ("labels", "leave some out", "labels"),
     ("characters of scheduler rules", "give the hosts or containers one label, and name that", "labels"),
     ("volumes", "mount a folder that has several of them", "dataVolumes"),
+    ("characters in labels that are not pure ASCII", "put long texts into a file or a secret", "labels"),
 )
 
 
-def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]]) -> None:
+def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]], feature_level: int) -> None:
     """Raise RefusedError if `command` has made a row grow beyond BOUNDS.
 
     `changed` holds an (old, new) pair for each written row. A row that predates the limits may keep its size. Rollbacks
     and the containers of services are exempt, since they only copy what such a row holds. Histories have their own
     limits.
     """
+    bounds = BOUNDS if feature_level >= 5 else BOUNDS._replace(non_ascii=sys.maxsize)
     for old, new in () if isinstance(command, _RESTORING) else changed:
         if new is None or isinstance(new, History) or (isinstance(new, Container) and new.service_id is not None):
             continue
         if old is not None and all(getattr(old, name, None) is value for name, value in _counted(new)):
             continue
         for place, has in enumerate(size_of(new)):
-            if has > BOUNDS[place] and (old is None or has > size_of(old)[place]):
+            if has > bounds[place] and (old is None or has > size_of(old)[place]):
                 what, remedy, field = _REFUSALS[place]
                 who = (getattr(new, "name", None) or "it")[:MAX_LABEL]
                 parts = ", sidekicks included" if getattr(new, "sidekicks", ()) else ""
-                message = f"{who} would have {has} {what}{parts}, and may have {BOUNDS[place]}: {remedy}"
+                message = f"{who} would have {has} {what}{parts}, and may have {bounds[place]}: {remedy}"
                 raise RefusedError("MaxLimitExceeded", message, field)
 
 
 def size_of(row: msgspec.Struct) -> RowSize:
     """Count what users have put into a row."""
-    values = labels = rules = volumes = 0
+    values = labels = rules = volumes = non_ascii = 0
     waiting: list[Any] = [row]
     while waiting:
         each = waiting.pop()
@@ -128,6 +139,7 @@ def size_of(row: msgspec.Struct) -> RowSize:
             own: Mapping[str, str] = getattr(each, "labels", None) or {}
             labels += len(own)
             rules += sum(len(name) + len(value) for name, value in own.items() if name.startswith(RULE_PREFIX))
+            non_ascii += sum(len(name + value) for name, value in own.items() if not (name + value).isascii())
             volumes += len(getattr(each, "data_volumes", ()))
             waiting += [value for _, value in _counted(each)]
         else:
@@ -135,7 +147,7 @@ def size_of(row: msgspec.Struct) -> RowSize:
             if isinstance(each, tuple) and each and isinstance(each[0], ServiceLink):
                 continue  # They hold nothing, and one command may write all links of an environment.
             waiting += [one for one in (each.values() if isinstance(each, dict) else each) if isinstance(one, _NESTED)]
-    return RowSize(values, labels, rules, volumes)
+    return RowSize(values, labels, rules, volumes, non_ascii)
 
 
 def _counted(record: msgspec.Struct) -> list[tuple[str, Any]]:

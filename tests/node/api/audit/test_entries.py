@@ -178,7 +178,8 @@ async def test_refusals_counted_together_say_how_often() -> None:
 async def test_entry_of_the_largest_request_is_one_that_the_log_takes() -> None:
     replica = FakeReplica(open_access=True)
     client = Client(replica)
-    launch: dict[str, Any] = {"labels": {f"l{n}": "é" * 200 for n in range(500)}, "dns": ["192.0.2.1"] * 400}
+    labels = {f"l{n}": "é" * 200 if n < 20 else "e" * 400 for n in range(500)}  # Non-ASCII labels have a lower limit.
+    launch: dict[str, Any] = {"labels": labels, "dns": ["192.0.2.1"] * 400}
     await make_service(client, await make_stack(client), description="é" * 1000, launchConfig=launch)
     assert len(client.audited[1].request) <= MAX_TEXT
     written(replica, client)

@@ -20,7 +20,7 @@ from node.commands import (
 from node.model import Refused, Sidekick, State
 from node.state.apply import apply
 from node.state.rules.affinity import RULE_PREFIX
-from node.state.rules.bounds import MAX_LABELS, MAX_RULES, MAX_VALUES, WRITTEN_BY_CLUSTER
+from node.state.rules.bounds import MAX_LABELS, MAX_NON_ASCII, MAX_RULES, MAX_VALUES, WRITTEN_BY_CLUSTER
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 
@@ -54,6 +54,8 @@ TOO_LARGE: dict[str, tuple[SingleCommand, str]] = {
     "volumes": (with_sidekicks(data_volumes=tuple(f"/{number}" for number in range(12))), "132 volumes"),
     "a rule": (container(labels={f"{RULE_PREFIX}container": "a" * MAX_RULES}), "characters of scheduler rules"),
     "rules of sidekicks": (with_sidekicks(labels={f"{RULE_PREFIX}container": "a" * 400}), "scheduler rules"),
+    "non-ASCII value": (container(labels={"a": "a" * MAX_NON_ASCII + "é"}), "4098 characters in labels that are not"),
+    "non-ASCII names": (with_sidekicks(labels={"Σ" * 1000: "", "Ж" * 1000: ""}), "22000 characters in labels"),
 }
 
 
@@ -65,6 +67,14 @@ def test_row_beyond_a_bound_is_refused(what: str) -> None:
     assert isinstance(applied.result, Refused)
     assert (applied.result.code, applied.state) == ("MaxLimitExceeded", state)
     assert why in applied.result.message
+
+
+@pytest.mark.parametrize(
+    ("level", "text"), [(4, "é" * 2 * MAX_NON_ASCII), (5, "e" * 2 * MAX_NON_ASCII)], ids=["4", "5"]
+)
+def test_long_label_is_accepted_below_level_5_or_in_ascii(level: int, text: str) -> None:
+    state = msgspec.structs.replace(with_stack(grown(1)), feature_level=level)
+    assert done(state, service(launch=launch(labels={"note": text}))).services[1].launch.labels == {"note": text}
 
 
 def test_row_at_its_bounds_runs_and_is_upgraded() -> None:
