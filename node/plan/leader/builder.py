@@ -17,6 +17,7 @@ from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs
 from node.state import Allocations
 from node.state.indexes import NameIndex
+from node.steps import Steps
 from protocol.ids import NodeId
 
 MAX_COMMANDS = 128
@@ -79,7 +80,7 @@ class PlanBuilder:
         """Start an empty plan for `state` at `now`, in milliseconds since the epoch.
 
         `allocations` is the index of the resources in use, and must match `state`. Reservations are added to it until
-        `close`. `lost` holds the nodes whose whole machine is unreachable, not only their daemon.
+        they are released. `lost` holds the nodes whose whole machine is unreachable, not only their daemon.
         """
         self.state = state
         self.now = now
@@ -181,11 +182,17 @@ class PlanBuilder:
         """Containers that this plan places."""
         return tuple(new for _, new in self._reserved)
 
-    def close(self) -> None:
-        """Remove this plan's reservations from `allocations`, since the plan may never be applied.
+    def release_reservations(self) -> Steps[None]:
+        """Remove this plan's reservations from `allocations`, one in each step, since the plan may never be applied.
 
         `commands` is kept.
         """
+        while self._reserved:
+            self._release(len(self._reserved) - 1)
+            yield
+
+    def close(self) -> None:
+        """Remove the remaining reservations at once; there are some only if the round was interrupted."""
         self._release(0)
 
     def _release(self, since: int) -> None:

@@ -127,6 +127,7 @@ class Planner:
         self._note_lost(state, view.lost)
         self._moves.refill(now)
         plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost, dead_for=view.dead_for)
+        placed: tuple[Container, ...] = ()
         try:
             if state.cluster.is_paused:
                 yield from _isolated(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
@@ -145,8 +146,10 @@ class Planner:
             if _is_due(self._balance_at, now, BALANCE_INTERVAL_MS):
                 self._balance_at = now + BALANCE_INTERVAL_MS
                 yield from _isolated(plan, "balance", plan_balance(plan))
+            placed = plan.reserved
+            yield from plan.release_reservations()
         finally:
-            self._last_placed = plan.reserved
+            self._last_placed = placed or plan.reserved
             self._timers |= {each: at for each, at in plan.timers.items() if at > now}
             plan.close()
         more = bool(self._services or self._unplaced)

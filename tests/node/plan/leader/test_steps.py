@@ -15,6 +15,7 @@ from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import RESYNC_INTERVAL_MS, ClusterView, Planner, Round
 from node.ports import EngineContainer
+from node.state.rules.bounds import MAX_LABELS, MAX_NON_ASCII
 from node.state.rules.configs import MAX_PORTS, MAX_SCALE
 from node.steps import Steps
 from protocol.raft.messages import Config, make_config
@@ -89,6 +90,17 @@ def test_no_step_is_long_when_all_hosts_die_at_once(full: State) -> None:
 def test_no_step_is_long_for_the_largest_services_with_the_most_ports() -> None:
     state = crowd(services=[make_service(number, MAX_SCALE, MOST_PORTS) for number in range(1, 11)])
     planned, longest = longest_step(Planner(), state, rounds=3)
+    assert planned.commands
+    print(f"longest step {longest:.3f} s")
+    assert longest < STEP
+
+
+@pytest.mark.parametrize("count", [1, MAX_LABELS])
+@pytest.mark.parametrize("piece", ["a", "İ", "Σ\ua7cc"])
+def test_no_step_is_long_for_the_largest_service_with_the_most_non_ascii_labels(piece: str, count: int) -> None:
+    value = (piece * MAX_NON_ASCII)[: MAX_NON_ASCII // count - 4] + "\ua7cc"
+    services = [make_service(1, MAX_SCALE, launch(labels={f"{number:03}": value for number in range(count)}))]
+    planned, longest = longest_step(Planner(), crowd(services=services), rounds=3)
     assert planned.commands
     print(f"longest step {longest:.3f} s")
     assert longest < STEP
