@@ -42,12 +42,12 @@ def install_release(commit: str, folder: Path) -> Path:
     return folder / "installed"
 
 
-def install_on_system_python(commit: str, folder: Path) -> Path:
-    """Like `install_release`, for a release that cannot run on this Python.  It downloads the release's libraries."""
-    venv = folder / "installed/venv"
+def install_on_system_python(wheel: Path, folder: Path) -> Path:
+    """Install a wheel and its libraries into a new virtual environment, `folder`/venv, and return that path."""
+    venv = folder / "venv"
     subprocess.run([SYSTEM_PYTHON, "-m", "venv", venv], check=True)
-    subprocess.run([venv / "bin/pip", "install", "--quiet", build_wheel(commit, folder)], check=True)
-    return venv.parent
+    subprocess.run([venv / "bin/pip", "install", "--quiet", wheel], check=True)
+    return venv
 
 
 def _pip(*words: str | Path) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from node.config import FEATURE_LEVEL, VERSION
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ran, eventually, run_node
-from scripts.lightlib.releases import PREVIOUS, NoHistoryError, install_on_system_python, install_release
+from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel, install_on_system_python, install_release
 from tests.light.conftest import picture, says
 
 pytestmark = pytest.mark.tier(4)
@@ -116,7 +116,8 @@ def test_log_from_before_the_previous_release_is_refused_until_the_advice_is_fol
         light.start(node, variables={"CORRAL_SNAPSHOT_EVERY": "1"})
         eventually(lambda: "made a snapshot" in node.log(), f"{node.name} makes a snapshot")
 
-    oldest = install_on_system_python(BEFORE_PREVIOUS, tmp_path / "oldest")  # It fails from Python 3.14 on.
+    oldest = tmp_path / "oldest"
+    install_on_system_python(build_wheel(BEFORE_PREVIOUS, tmp_path / "built"), oldest)  # It fails from Python 3.14 on.
     first, second = light.found(release=oldest), light.join(release=oldest)
     work(light.nodes, "before")
     for node in light.nodes:

@@ -13,7 +13,7 @@ from scripts.lablib.systemd import SystemdHost
 from tests.e2e.traces import LOOK
 from tests.e2e.traffic import check_traffic
 from tests.labs import own_lab
-from tests.live.system_python import install_on_system_python
+from tests.live.system_python import corral_on_system_python
 
 pytestmark = pytest.mark.tier(4)
 
@@ -108,7 +108,7 @@ def install_as_the_daemon_would(host: SystemdHost) -> None:
 def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_trace(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    cluster.launch("h1", [install_on_system_python(tmp_path), "start"])
+    cluster.launch("h1", [corral_on_system_python(tmp_path), "start"])
     host = SystemdHost(cluster.lab, "h2")
     host.run("docker volume create mine")
     before = host.run(f"{FILES}; {LOOK}", check=False).stdout
