@@ -34,7 +34,8 @@ def resolve_sidekick_name(name: str, parts: Iterable[str]) -> str:
 
     Any unknown name means the primary: it goes by the service's name, and the service may have been renamed.
     """
-    return next((each for each in parts if lowercase(each) == lowercase(name)), "")
+    wanted = lowercase(name)
+    return next((each for each in parts if lowercase(each) == wanted), "")
 
 
 def unit_dependencies(launch: LaunchConfig) -> tuple[str, ...]:

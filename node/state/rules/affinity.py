@@ -4,6 +4,7 @@ Soft rules, which only state a preference, are ignored here. Matching is case-in
 """
 
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 
 from node.model.casing import lowercase
 from node.model.hosts import NAME_LABEL
@@ -33,15 +34,15 @@ def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str], *, tr
 
     `trims` ignores spaces around `=`, as the scheduler does. Commands below feature level 5 are applied without that.
     """
-    if trims:
-        labels = {key: ",".join(_entries(labels.get(key, ""))) for key in (HOST_LABEL, f"{HOST_LABEL}_ne")}
+    wanted, unwanted = (_pairs(labels.get(key, ""), trims=trims) for key in (HOST_LABEL, f"{HOST_LABEL}_ne"))
     have = {lowercase(f"{name}={value}") for name, value in host_labels.items()}
-    return _pairs(labels, HOST_LABEL) <= have and have.isdisjoint(_pairs(labels, f"{HOST_LABEL}_ne"))
+    return wanted <= have and have.isdisjoint(unwanted)
 
 
 def pinned_host(labels: Mapping[str, str]) -> str:
     """Return the name of the one host that the rules allow, in lower case; empty if they name none."""
-    named = (each.removeprefix(ON_HOST) for each in _pairs(labels, HOST_LABEL) if each.startswith(ON_HOST))
+    pairs = _pairs(labels.get(HOST_LABEL, ""), trims=False)
+    named = (each.removeprefix(ON_HOST) for each in pairs if each.startswith(ON_HOST))
     return min(named, default="")
 
 
@@ -51,8 +52,10 @@ def pinned_to(host: str, labels: Mapping[str, str]) -> dict[str, str]:
     return {**labels} if pinned_host(labels) else {**labels, HOST_LABEL: rules}
 
 
-def _pairs(labels: Mapping[str, str], key: str) -> set[str]:
-    return {lowercase(pair.strip()) for pair in labels.get(key, "").split(",") if pair.strip()}
+@lru_cache(maxsize=32)  # Callers check the rules of one service, two for each sidekick, against every host.
+def _pairs(rule: str, *, trims: bool) -> frozenset[str]:
+    entries = _entries(rule) if trims else map(str.strip, rule.split(","))
+    return frozenset(lowercase(each) for each in entries if each)
 
 
 def split_rule(value: str, own: str) -> tuple[str, ...]:

@@ -80,15 +80,21 @@ def select(selectors: Iterable[str], labelled: Iterable[tuple[int, Mapping[str, 
     having = {term.key: defaultdict[str | None, set[int]](set) for terms in parsed.values() for term in terms}
     for row_id, labels in labelled if having else ():
         for key, value in labels.items():
-            if (by_value := having.get(lowercase(key))) is not None:
+            if (by_value := having.get(_comparable(key))) is not None:
                 by_value[None].add(row_id)
-                by_value[lowercase(value)].add(row_id)
+                by_value[_comparable(value)].add(row_id)
 
     def holders(term: SelectorTerm) -> set[int]:
         named = set[int]().union(*(having[term.key].get(each, ()) for each in term.values))
         return having[term.key][None] - named if term.is_negated else named
 
     return {each: set.intersection(*map(holders, terms)) if terms else set() for each, terms in parsed.items()}
+
+
+def _comparable(text: str) -> str:
+    """Return `lowercase(text)` if that is ASCII, as selectors are.  Other text cannot match, and is slow to convert."""
+    text = text.replace("\N{KELVIN SIGN}", "k")  # The only other character whose lower case is ASCII.
+    return lowercase(text) if text.isascii() else text
 
 
 def matches(selector: str, labels: Mapping[str, str]) -> bool:

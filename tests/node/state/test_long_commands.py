@@ -9,6 +9,8 @@ from trio.testing import MockClock
 
 from node.api.definitions.stack_files import MAX_SERVICES, MAX_VALUES
 from node.commands import (
+    CreatePullTask,
+    CreateService,
     CreateStack,
     Proposal,
     PurgeRows,
@@ -23,11 +25,13 @@ from node.model import Done, Environment, RefusedError, ServiceLink, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.state import Indexes, apply_proposals, rehearse
 from node.state.indexes import indexes_of
-from node.state.rules.bounds import MAX_PORT_SEARCHES
+from node.state.rules.affinity import HOST_LABEL
+from node.state.rules.bounds import MAX_NON_ASCII, MAX_PORT_SEARCHES
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
 from tests.fakes.consensus import leading_alone
-from tests.fakes.crowds import STEP, full_cluster
+from tests.fakes.crowds import STEP, crowd, full_cluster, make_service
 from tests.fakes.invariants import check_indexes
+from tests.fakes.states import launch
 from tests.fakes.steps import least_of_tries
 from tests.node.compose.projects import read
 
@@ -82,6 +86,20 @@ def test_largest_stack_that_the_api_reads_is_made_in_a_short_step(full: State, c
     links = {name: tuple((link.alias, link.target) for link in each.links) for name, each in project.services.items()}
     command = CreateStack(uuid="u", environment_id=5, name="largest", services=services, links=links)
     assert longest_step(replace(full, feature_level=FEATURE_LEVEL), command) < STEP
+
+
+@pytest.mark.tier(4)
+def test_longest_host_rule_is_checked_against_all_hosts_in_a_short_step() -> None:
+    command = CreatePullTask(uuid="u", environment_id=5, image="nginx", labels={HOST_LABEL: "İ" * 4000 + "\ua7cc"})
+    assert longest_step(crowd(), command) < STEP
+
+
+@pytest.mark.tier(4)
+def test_selector_is_matched_against_many_non_ascii_labels_in_a_short_step() -> None:
+    config = launch(labels={"İ" * (MAX_NON_ASCII - 1) + "\ua7cc": ""})
+    state = crowd(3, [make_service(number, 0, config) for number in range(1, 1001)])
+    command = CreateService(uuid="u", stack_id=1, name="selecting", launch=launch(), selector_link="a=b")
+    assert longest_step(replace(state, next_ids={"services": 1001}), command) < STEP
 
 
 def environment_with_most(full: State) -> State:

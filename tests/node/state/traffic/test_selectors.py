@@ -1,5 +1,6 @@
 """What selectors mean, and that selected links are always those of the matching services."""
 
+import string
 import time
 from random import Random
 from typing import Any
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Refused, StackFiles, State, WantedLink
+from node.model.casing import lowercase
 from node.state.apply import apply
 from node.state.rules.bounds import MAX_VALUES
 from node.state.tables.service_links import MAX_LINKS
@@ -20,6 +22,7 @@ from node.state.traffic.selectors import (
     label_keys,
     matches,
     parse_selector,
+    select,
     selector_keys,
 )
 from tests.fakes.states import done, found, launch, with_service, with_stack
@@ -195,3 +198,10 @@ def test_full_service_with_a_selector_keeps_no_other_from_being_made() -> None:
     full = {"list": [0] * (MAX_VALUES - 1)}
     state = with_service(with_stack(found()), selector_link="app", metadata=full)
     assert with_service(state, "new", launch=launch(labels={"app": "1"})).services[1].links
+
+
+def test_selector_matches_the_labels_whose_lower_case_it_names() -> None:
+    labelled = [(code, {chr(code): chr(code)}) for code in range(128, 0x20000)]
+    expected = {code for code, _ in labelled if lowercase(chr(code)).isascii()}
+    found = select([f"{each}={each}" for each in string.ascii_lowercase], labelled)
+    assert set().union(*found.values()) == expected == found["k=k"] == {ord("\N{KELVIN SIGN}")}
