@@ -10,7 +10,14 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from node.commands import ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade, UpgradeService
+from node.commands import (
+    AdvanceRelease,
+    ChangeStackUpgrade,
+    ReportVolumeTask,
+    RollBackFailedUpgrade,
+    RollBackUpgrade,
+    UpgradeService,
+)
 from node.model import (
     Container,
     EnvironmentKey,
@@ -39,6 +46,11 @@ MAX_NON_ASCII = 4096
 """Maximum total length of those labels of a row that contain a non-ASCII character, from feature level 5 on.
 
 The scheduler converts all labels of each container to lower case, which takes about 50 times longer for such text.
+"""
+MAX_VOLUMES_FROM = 64
+"""Maximum `volumes_from` entries of a service with its sidekicks, from feature level 5 on.
+
+Hosts resolve each entry for each container. Without duplicates, the largest unit has 55.
 """
 
 MAX_PORT_SEARCHES = 20
@@ -81,7 +93,8 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
 They hold reports of hosts, or copies of data that was already counted. Their command handlers limit their size.
 """
 
-_RESTORING = (ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade)
+_RESTORING = (AdvanceRelease, ChangeStackUpgrade, ReportVolumeTask, RollBackFailedUpgrade, RollBackUpgrade)
+"""Commands that bring back an earlier config, or pin a rescued service to its new host."""
 _NESTED = (dict, list, tuple, msgspec.Struct)
 
 
@@ -95,26 +108,29 @@ class RowSize(NamedTuple):
     volumes: int = 0
     non_ascii: int = 0
     """Characters of the labels that are not pure ASCII."""
+    volumes_from: int = 0
 
 
-BOUNDS = RowSize(MAX_VALUES, MAX_LABELS, MAX_RULES, MAX_VOLUMES, MAX_NON_ASCII)
+BOUNDS = RowSize(MAX_VALUES, MAX_LABELS, MAX_RULES, MAX_VOLUMES, MAX_NON_ASCII, MAX_VOLUMES_FROM)
+_BOUNDS_BELOW_LEVEL_5 = BOUNDS._replace(non_ascii=sys.maxsize, volumes_from=sys.maxsize)
 _REFUSALS = (
     ("entries in all its lists and maps", "put long lists into a file of the image or into a secret", None),
     ("labels", "leave some out", "labels"),
     ("characters of scheduler rules", "give the hosts or containers one label, and name that", "labels"),
     ("volumes", "mount a folder that has several of them", "dataVolumes"),
     ("characters in labels that are not pure ASCII", "put long texts into a file or a secret", "labels"),
+    ("entries in volumes_from", "name each container once", "dataVolumesFromLaunchConfigs"),
 )
 
 
 def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]], feature_level: int) -> None:
     """Raise RefusedError if `command` has made a row grow beyond BOUNDS.
 
-    `changed` holds an (old, new) pair for each written row. A row that predates the limits may keep its size. Rollbacks
-    and the containers of services are exempt, since they only copy what such a row holds. Histories have their own
-    limits.
+    `changed` holds an (old, new) pair for each written row. A row that predates the limits may keep its size.
+    Rollbacks, rescues and the containers of services are exempt, since they only copy what such a row holds. Histories
+    have their own limits.
     """
-    bounds = BOUNDS if feature_level >= 5 else BOUNDS._replace(non_ascii=sys.maxsize)
+    bounds = BOUNDS if feature_level >= 5 else _BOUNDS_BELOW_LEVEL_5
     for old, new in () if isinstance(command, _RESTORING) else changed:
         if new is None or isinstance(new, History) or (isinstance(new, Container) and new.service_id is not None):
             continue
@@ -131,7 +147,7 @@ def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]], fe
 
 def size_of(row: msgspec.Struct) -> RowSize:
     """Count what users have put into a row."""
-    values = labels = rules = volumes = non_ascii = 0
+    values = labels = rules = volumes = non_ascii = volumes_from = 0
     waiting: list[Any] = [row]
     while waiting:
         each = waiting.pop()
@@ -141,13 +157,14 @@ def size_of(row: msgspec.Struct) -> RowSize:
             rules += sum(len(name) + len(value) for name, value in own.items() if name.startswith(RULE_PREFIX))
             non_ascii += sum(len(name + value) for name, value in own.items() if not (name + value).isascii())
             volumes += len(getattr(each, "data_volumes", ()))
+            volumes_from += len(getattr(each, "data_volumes_from_launch_configs", ()))
             waiting += [value for _, value in _counted(each)]
         else:
             values += len(each)
             if isinstance(each, tuple) and each and isinstance(each[0], ServiceLink):
                 continue  # They hold nothing, and one command may write all links of an environment.
             waiting += [one for one in (each.values() if isinstance(each, dict) else each) if isinstance(one, _NESTED)]
-    return RowSize(values, labels, rules, volumes, non_ascii)
+    return RowSize(values, labels, rules, volumes, non_ascii, volumes_from)
 
 
 def _counted(record: msgspec.Struct) -> list[tuple[str, Any]]:

@@ -6,23 +6,28 @@ import msgspec
 import pytest
 
 from node.commands import (
+    AdvanceRelease,
     CreateContainer,
     CreateService,
     CreateStack,
     DeactivateService,
+    DeployRelease,
     RemoveService,
+    ReportVolumeTask,
     RollBackUpgrade,
     SingleCommand,
     UpdateHost,
     UpdateService,
     UpgradeService,
 )
-from node.model import Refused, Sidekick, State
+from node.model import Refused, RefusedError, Sidekick, State
 from node.state.apply import apply
-from node.state.rules.affinity import RULE_PREFIX
-from node.state.rules.bounds import MAX_LABELS, MAX_NON_ASCII, MAX_RULES, MAX_VALUES, WRITTEN_BY_CLUSTER
+from node.state.rescued_pins import repinned_launch
+from node.state.rules.affinity import HOST_LABEL, ON_HOST, RULE_PREFIX
+from node.state.rules.bounds import MAX_LABELS, MAX_NON_ASCII, MAX_RULES, MAX_VALUES, WRITTEN_BY_CLUSTER, check_bounds
+from tests.fakes.crowds import make_host, make_service
 from tests.fakes.service_world import ServiceWorld
-from tests.fakes.states import done, grown, launch, with_service, with_stack
+from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 
 
 def many(count: int) -> dict[str, str]:
@@ -54,6 +59,13 @@ TOO_LARGE: dict[str, tuple[SingleCommand, str]] = {
     "volumes": (with_sidekicks(data_volumes=tuple(f"/{number}" for number in range(12))), "132 volumes"),
     "a rule": (container(labels={f"{RULE_PREFIX}container": "a" * MAX_RULES}), "characters of scheduler rules"),
     "rules of sidekicks": (with_sidekicks(labels={f"{RULE_PREFIX}container": "a" * 400}), "scheduler rules"),
+    "volumes_from": (
+        service(
+            launch=launch(data_volumes_from_launch_configs=("data",) * 65),
+            sidekicks=(Sidekick(name="data", launch=launch()),),
+        ),
+        "65 entries in volumes_from",
+    ),
     "non-ASCII value": (container(labels={"a": "a" * MAX_NON_ASCII + "é"}), "4098 characters in labels that are not"),
     "non-ASCII names": (with_sidekicks(labels={"Σ" * 1000: "", "Ж" * 1000: ""}), "22000 characters in labels"),
 }
@@ -114,9 +126,26 @@ def test_large_row_from_before_is_upgraded_and_rolled_back(old: State, labels: i
     assert (back.state, back.launch) == ("active", old.services[1].launch)
 
 
+def test_failed_release_is_rolled_back_to_a_large_row_from_before(old: State) -> None:
+    large = old.services[1].launch
+    release = DeployRelease(id=1, key="key", changes=(UpgradeService(id=1, launch=launch()),))
+    state = done(msgspec.structs.replace(old, feature_level=5), release)
+    number, changes = state.stacks[1].releases[-1].number, (UpgradeService(id=1, launch=large),)
+    state = done(state, AdvanceRelease(id=1, number=number, state="rolling-back", changes=changes))
+    assert state.services[1].launch == large
+
+
 def test_large_row_from_before_does_not_grow(old: State) -> None:
     assert isinstance(apply(old, UpdateService(id=1, metadata={"a": 1}), at=1).result, Refused)
 
 
 def test_fields_that_do_not_count_exist() -> None:
     assert all(names <= set(kind.__struct_fields__) for kind, names in WRITTEN_BY_CLUSTER.items())
+
+
+def test_rescue_may_lengthen_the_host_rule_of_a_row_at_its_bound() -> None:
+    before = make_service(1, 1, launch(labels={"note": "é" * MAX_NON_ASCII, HOST_LABEL: f"ort=zürich,{ON_HOST}h1"}))
+    after = msgspec.structs.replace(before, launch=repinned_launch(before.launch, make_host(1), make_host(10)))
+    with pytest.raises(RefusedError, match="not pure ASCII"):
+        check_bounds(UpdateService(id=1), [(before, after)], 5)
+    check_bounds(ReportVolumeTask(node=node_id(10), id=1, state="done"), [(before, after)], 5)
