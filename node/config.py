@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Literal
 
 VERSION = "0.5.0"
-FEATURE_LEVEL = 5
+FEATURE_LEVEL = 6
 """The highest feature level (cluster-wide protocol version) that this release supports.
 
 Everything added since the last release requires this level: see node/model/features.py.

@@ -18,6 +18,7 @@ import pytest
 from node.config import FEATURE_LEVEL, VERSION
 from node.installation.layout import InstallDir
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
+from protocol.wire import OLDEST_FEATURE_LEVEL
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.shop import PROJECT, ShopClient, copy_project
 from scripts.lightlib.cluster import ROOT
@@ -240,7 +241,7 @@ def test_previous_release_is_upgraded_to_this_one_without_a_package_index(previo
         offer_libraries(installed)
         upgraded = installed.upgrade("h1", wheel)
         assert upgraded.returncode == 0, upgraded.stderr
-        assert (installed.versions(), installed.level()) == ({VERSION}, FEATURE_LEVEL - 1)
+        assert (installed.versions(), installed.level()) == ({VERSION}, OLDEST_FEATURE_LEVEL)
 
         assert installed.upgrade("h2", "--finish").returncode == 0
         eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
@@ -393,7 +394,7 @@ def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, 
         database.wait_ready("h2")
         assert database.sql("h2", "SELECT n FROM rows") == "7"
         assert "corral.volumes" in database.compose("scale db=2", db=SERVER).stderr
-        assert (database.servers(), installed.level()) == (["db"], FEATURE_LEVEL - 1)
+        assert (database.servers(), installed.level()) == (["db"], OLDEST_FEATURE_LEVEL)
         assert "db keeps data in /var/lib/pg" in lab.exec("h1", [CORRAL, "stack", "rm", "older", "--yes"]).stderr
 
 
@@ -429,7 +430,7 @@ def test_late_writes_survive_before_the_upgrade_is_finished(previous: InstallDir
         drain = cluster.lab.exec("h1", [CORRAL, "host", "drain", write("drained")], check=False, timeout=PATIENCE)
         assert found | {"drained": ask("drained", "get", "key")} == dict.fromkeys(names, "kept")
         assert "it may write to an anonymous volume when it stops" in drain.stdout + drain.stderr
-        assert installed.level() == FEATURE_LEVEL - 1
+        assert installed.level() == OLDEST_FEATURE_LEVEL
 
 
 def _forget_database(installed: Installed) -> tuple[Database, str, str]:
