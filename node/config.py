@@ -16,6 +16,9 @@ FEATURE_LEVEL = 6
 Everything added since the last release requires this level: see node/model/features.py.
 """
 
+JOIN_TOKEN_HOURS = 24
+"""The lifetime of a join token that the command line prints, unless another is asked for."""
+
 API_PORT = 8080
 PEER_PORT = 8090
 """Default TCP and UDP port for the traffic between nodes."""

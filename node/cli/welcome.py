@@ -6,6 +6,7 @@ Pure.  The text contains secrets: it is printed, and never stored.
 from dataclasses import dataclass, field
 
 from node.cli.output import paint
+from node.config import JOIN_TOKEN_HOURS
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +32,10 @@ def render_join_line(url: str, token: str) -> str:
 
 def render_welcome(cluster: ClusterWelcome, *, colour: bool) -> str:
     """Return the welcome of a new cluster."""
-    lines = ["", f"{cluster.name} is the first host of a new cluster.", "", f"  Web pages      {cluster.url}"]
+    pages = cluster.url.replace("http:", "https:", 1) if cluster.is_clear else cluster.url
+    lines = ["", f"{cluster.name} is the first host of a new cluster.", "", f"  Web pages      {pages}"]
+    if pages.startswith("https:"):
+        lines.append("                 the browser warns once: the cluster has signed the certificate itself")
     if not cluster.is_open:
         lines.append("                 make the first login there, with the two keys below")
     lines.append(f"  API            {cluster.url}")
@@ -45,7 +49,7 @@ def render_welcome(cluster: ClusterWelcome, *, colour: bool) -> str:
         f"  Secret key     {cluster.secret_key}",
         "                 shown only once; root on this host needs no key",
         "",
-        "Join another host with:",
+        f"Join other hosts with this line for {JOIN_TOKEN_HOURS} hours; `corral token create` prints a new one:",
         "",
         f"  {render_join_line(cluster.url, cluster.join_token)}",
         "",

@@ -23,7 +23,7 @@ from node.commands import (
     SingleCommand,
     encode_proposal,
 )
-from node.config import DEFAULT_API_TLS, FEATURE_LEVEL, ApiTls
+from node.config import DEFAULT_API_TLS, FEATURE_LEVEL, JOIN_TOKEN_HOURS, ApiTls
 from node.membership.admission import ROLE, seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, OverlayMode, SealedSecret
 from node.model.sealing import generate_key_pair, seal_key_to, seal_text
@@ -98,7 +98,7 @@ def bootstrap_cluster(
         _init_cluster(cluster_id, certificate_to_der(ca), settings),
         admit_founder(identity, settings),
         SealCaKey(node=node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private), rng)),
-        *_first_token(token, public_of(identity.seal_private), rng),
+        *_first_token(token, public_of(identity.seal_private), now, rng),
         CreateApiKey(
             uuid=str(uuid.uuid4()),
             environment_id=None,
@@ -149,7 +149,7 @@ def new_identity(
     )
 
 
-def _first_token(token: ParsedToken, seal_key: bytes, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
+def _first_token(token: ParsedToken, seal_key: bytes, now: float, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
     """Make the first environment's key, and its join token, which is sealed to that key."""
     private, public = generate_key_pair(rng)
     key = AddEnvironmentKey(
@@ -164,6 +164,7 @@ def _first_token(token: ParsedToken, seal_key: bytes, rng: Random) -> tuple[AddE
         environment_id=DEFAULT_ENVIRONMENT_ID,
         token_id=token.token_id,
         secret_hash=token_secret_hash(token.secret),
+        expires=int(now * 1000) + JOIN_TOKEN_HOURS * 3_600_000,
         secret=SealedSecret(FIRST_KEY_ID, seal_text(public, token.secret, token_purpose(token.token_id), rng)),
     )
     return key, made

@@ -167,7 +167,7 @@ class EntryStory:
             facts=HostFacts(),
         )
         founded = bootstrap_cluster(folder, founding, self.wall(), self.rng)
-        identity, state = founded.identity, _read_state(folder)
+        identity, state = founded.identity, read_state(folder)
         self.ca = certificate_from_pem(identity.ca_pem.encode())
         self.check.keep_identity(identity)
         self.check.keep_token(parse_token(founded.join_token))
@@ -472,7 +472,7 @@ class EntryStory:
         self.check.require(False, what)
 
 
-def _read_state(folder: DataFolder) -> State:
+def read_state(folder: DataFolder) -> State:
     """Return what a new cluster's log makes."""
     store = LogStore(folder.log_file, must_exist=True)
     saved, _ = store.load()

@@ -10,6 +10,7 @@ from node.cli.options import connection_options, list_options, output_options, w
 from node.cli.output import Column, age_column, parse_span
 from node.cli.session import ApiSession, pass_session
 from node.cli.welcome import render_join_line
+from node.config import JOIN_TOKEN_HOURS
 
 Json = dict[str, Any]
 
@@ -22,8 +23,8 @@ def command() -> None:
 _expires = click.option(
     "--expires",
     metavar="DURATION",
-    default="24h",
-    help="Lifetime of the token, such as 30m, 7d or never; default: 24h.",
+    default=f"{JOIN_TOKEN_HOURS}h",
+    help=f"Lifetime of the token, such as 30m, 7d or never; default: {JOIN_TOKEN_HOURS}h.",
 )
 _uses = click.option("--uses", type=click.IntRange(1), metavar="NUMBER", help="How many hosts may join; default: any.")
 

@@ -25,6 +25,7 @@ from node.store.identity import DataFolder
 from protocol.tokens import new_join_token, render_token
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
+from tests.sim.entry_scene import read_state
 
 TOKEN = render_token(new_join_token("1a5", bytes(32), Random(5)))
 HERE = ["--engine", "memory", "--advertise", "127.0.0.1", "--bind", "127.0.0.1"]
@@ -57,6 +58,12 @@ def member(folder: Path) -> DataFolder:
     bootstrap_cluster(data, founding, time.time())
     data.release()
     return data
+
+
+def test_first_join_token_expires_after_a_day(tmp_path):
+    state = read_state(member(tmp_path))
+    (token,) = state.tokens.values()
+    assert token.expires - token.created == 24 * 3600 * 1000
 
 
 def test_start_with_a_port_in_use_prints_the_finding_and_writes_nothing(
@@ -264,7 +271,8 @@ def test_daemon_finds_the_code_that_started_it_and_no_other(tmp_path: Path) -> N
 def test_welcome_tells_where_to_go_how_to_sign_in_and_how_others_join() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "ACCESS", "S3CRET", is_open=False)
     text = render_welcome(cluster, colour=False)
-    assert "Web pages      http://192.0.2.1:8080\n" in text
+    assert "API            http://192.0.2.1:8080\n" in text
+    assert "24 hours" in text
     assert "first login" in text
     assert "ACCESS" in text
     assert "S3CRET" in text
@@ -276,7 +284,7 @@ def test_welcome_tells_where_to_go_how_to_sign_in_and_how_others_join() -> None:
 def test_welcome_speaks_of_https_where_keys_can_be_read_on_the_way() -> None:
     cluster = ClusterWelcome("h1", "http://192.0.2.1:8080", TOKEN, "A", "S", is_open=False)
     assert "https" not in render_welcome(cluster, colour=False)
-    assert "https" in render_welcome(replace(cluster, is_clear=True), colour=False)
+    assert "Web pages      https://192.0.2.1:8080\n" in render_welcome(replace(cluster, is_clear=True), colour=False)
 
 
 def test_welcome_warns_in_red_of_open_access() -> None:
