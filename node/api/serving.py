@@ -14,7 +14,7 @@ import trio
 
 from node.api.calls.call import NodeContext
 from node.api.calls.context import CHALLENGE
-from node.api.calls.plain_http import refuse_plain_http
+from node.api.calls.plain_http import redirect_to_tls, refuse_plain_http
 from node.api.routes import make_routes
 from node.api.sockets.feed import Feed
 from node.api.sockets.proxying import ContainerProxy
@@ -58,6 +58,10 @@ def api_part(
             replace(request, client=visitor_address(context.replica.state, request.client, lines)) if lines else request
         )
 
+    def gate(request: Request) -> Response | None:
+        redirect = redirect_to_tls(request, context.replica.state) if contexts else None
+        return redirect or (refuse_plain_http(request) if context.plain_http == "loopback" else None)
+
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
         routes = api_routes(context, feed, streams)
         await serve(
@@ -68,7 +72,7 @@ def api_part(
             relays=routes.relay,
             contexts=contexts,
             client_issuer=lambda: client_issuer(context.replica.state),
-            gate=refuse_plain_http if context.plain_http == "loopback" else None,
+            gate=gate,
             rewrite=as_visitor,
             stop=stop,
             task_status=task_status,

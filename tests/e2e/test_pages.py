@@ -29,6 +29,7 @@ def page(team: Cluster, tmp_path: Path) -> Iterator[Page]:
 
 def test_member_gets_from_the_login_to_a_shell_in_a_new_service(page: Page, team: Cluster) -> None:
     page.goto(f"http://{team.lab.address('h2')}:8080/")
+    assert page.url.startswith("https://")
     page.get_by_label("Username", exact=True).fill("alice")
     page.get_by_label("Password").fill("pw of alice")
     page.keyboard.press("Enter")

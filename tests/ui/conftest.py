@@ -72,6 +72,7 @@ def profile(browser: Browser, faults: list[str], **options: Any) -> Iterator[Bro
     """Open a fresh profile, and note each error in its pages and each violation of the policy."""
     # A post that breathes has the browser paint sixty pictures a second.
     usual: dict[str, Any] = {"viewport": {"width": 1280, "height": 800}, "locale": "en-GB", "reduced_motion": "reduce"}
+    usual["ignore_https_errors"] = True  # As a user does who accepts the certificate of the cluster.
 
     def note(message: ConsoleMessage) -> None:
         if message.type == "error" and not message.text.startswith(EXPECTED):

@@ -8,7 +8,9 @@ import sys
 import time
 from contextlib import closing, suppress
 from dataclasses import replace
+from ipaddress import ip_address
 from typing import Any
+from urllib.parse import urlsplit
 
 import click
 
@@ -54,9 +56,9 @@ POLL_SECONDS, WAIT_SECONDS = 2.0, 600.0
 def command(session: ApiSession, words: tuple[str, ...], name: str | None, password_stdin: bool, browser: bool) -> None:
     """Log in to the cluster at URL, or to that of the chosen context.
 
-    URL is saved as a context, which commands use from then on.  The connection is always encrypted; if this machine
-    does not know the cluster's certificate authority yet, its fingerprint is shown first.  The session lasts for 16
-    hours, or until `node logout`.
+    URL is saved as a context, which commands use from then on.  The password crosses the network only over TLS, so
+    a context with http:// changes to https://.  If this machine does not know the cluster's certificate authority yet,
+    its fingerprint is shown first.  The session lasts for 16 hours, or until `node logout`.
     """
     url = words[0] if words and ":" in words[0] else None  # A login has no colon.
     login, *surplus = words[bool(url) :] or (None,)
@@ -64,8 +66,8 @@ def command(session: ApiSession, words: tuple[str, ...], name: str | None, passw
         raise click.UsageError("write the URL first, with its scheme or port, as in `https://h1:8080 alice`")
     if browser and (login or password_stdin):
         raise click.UsageError("with --browser, login and password are typed into the web page")
-    context = session.context if url is None else _context_for(session, url, name)
-    if url is not None:
+    context = _chosen_context(session) if url is None else _context_for(session, url, name)
+    if url is not None or context not in session.saved.contexts:
         session.target = Target(context.url, authority=context.ca)
     token = _obtain_token(session, login, password_stdin=password_stdin, browser=browser)
     path = contexts.config_file(session.variables)
@@ -83,8 +85,6 @@ def command(session: ApiSession, words: tuple[str, ...], name: str | None, passw
 
 def _context_for(session: ApiSession, url: str, name: str | None) -> Context:
     """Return the saved context for a URL, or else a new one, with the CA that the user trusts for it."""
-    from node.cli.client import find_authority
-
     base = parse_url(url).base.replace("http:", "https:", 1)
     same = (each for each in session.saved.contexts if each.url == base and name in (None, each.name))
     known = next(same, None)
@@ -93,10 +93,33 @@ def _context_for(session: ApiSession, url: str, name: str | None) -> Context:
         raise CliError(
             f"the context {context.name} has another URL", None, "choose another --name, or `node ctx rm` it"
         )
+    return _with_authority(session, context)
+
+
+def _chosen_context(session: ApiSession) -> Context:
+    """Return the chosen context, moved to TLS if the password would cross the network without it."""
+    # --ca is refused for plain HTTP, but here it is meant for the move.
+    context = ApiSession(replace(session.settings, authority=None), session.variables).context
+    base = parse_url(context.url).base
+    if not base.startswith("http:") or _is_this_machine(urlsplit(base).hostname or ""):
+        return context
+    return _with_authority(session, replace(context, url=base.replace("http:", "https:", 1)))
+
+
+def _is_this_machine(host: str) -> bool:
+    with suppress(ValueError):
+        return ip_address(host).is_loopback
+    return host == "localhost"
+
+
+def _with_authority(session: ApiSession, context: Context) -> Context:
+    """Return a context with the CA that the user trusts for its URL."""
+    from node.cli.client import find_authority
+
     if named := session.settings.authority or session.variables.get("CORRAL_CA"):
-        return replace(context, ca=find_authority(base, named))
+        return replace(context, ca=find_authority(context.url, named))
     # As in ssh, a CA that has changed is an error, and not a second question.
-    return context if context.ca else replace(context, ca=_trust_on_first_use(base))
+    return context if context.ca else replace(context, ca=_trust_on_first_use(context.url))
 
 
 def _trust_on_first_use(base: str) -> str | None:

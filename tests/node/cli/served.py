@@ -199,7 +199,7 @@ class Served:
     feed: Feed
     lookups: FakeLookups
     ca: str
-    """The authority of its certificate, which is for 127.0.0.1, in PEM."""
+    """The authority of its certificate, which is for 127.0.0.1 and h1.test, in PEM."""
     lost: set[NodeId] = field(default_factory=set)
     """Nodes whose hosts do not answer."""
     token: trio.lowlevel.TrioToken | None = None
@@ -232,7 +232,7 @@ def serving(folder: Path) -> Iterator[Served]:
     replica.listeners.append(feed.note)
     served = Served(folder / "api.sock", "", replica, chores, engine, feed, FakeLookups(), ca_pem())
     shown = ActiveCertificate()
-    show(shown, folder, "127.0.0.1")
+    show(shown, folder, "127.0.0.1", "h1.test")
     ready, moments = threading.Event(), itertools.count(1)
     handles: list[tuple[trio.lowlevel.TrioToken, trio.Event]] = []
 

@@ -2,6 +2,7 @@
 
 import io
 import json
+import socket
 from pathlib import Path
 
 import pytest
@@ -45,3 +46,15 @@ def test_script_must_name_the_authority_and_a_failure_saves_nothing(
     assert "has another URL" in people(*pinned, "--name", "lab", code=1)
     assert config.read_text() == before
     assert "logged in to 127.0.0.1:" in people(*pinned)
+
+
+def test_plain_context_of_another_machine_moves_to_tls_before_the_password_is_sent(people, served, config, monkeypatch):
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *more, **options: resolve("127.0.0.1", *more, **options))
+    url = served.url.replace("127.0.0.1", "h1.test")
+    people("ctx", "add", "far", "--url", url)
+    login = ("login", "root", "--password-stdin", "--context", "far")
+    assert digest_of(served.ca) in people(*login, code=1)
+    people(*login, "--ca", digest_of(served.ca))
+    assert json.loads(config.read_text())["contexts"]["far"]["url"] == url.replace("http:", "https:")
+    assert "h2" in people("host", "ls", "--context", "far")

@@ -3,8 +3,9 @@
 import msgspec
 import pytest
 
-from node.api.calls.plain_http import refuse_plain_http
+from node.api.calls.plain_http import redirect_to_tls, refuse_plain_http
 from node.http.server.messages import Request
+from tests.fakes.states import found
 
 HOST = (("host", "h1:8080"),)
 
@@ -41,3 +42,27 @@ def test_request_over_the_network_is_told_the_url_to_use(request_: Request) -> N
     assert refusal is not None
     assert refusal.status == 403
     assert msgspec.json.decode(refusal.body)["detail"].endswith("use https://h1:8080")
+
+
+def visit(state=None, client="192.0.2.9", **more):
+    """Return where a browser is sent that opens a page."""
+    usual = {"host": "h1:8080", "user_agent": "Mozilla/5.0", "accept": "text/html,*/*"}
+    headers = tuple((name.replace("_", "-"), value) for name, value in (usual | more).items())
+    redirect = redirect_to_tls(Request("GET", "/login", "a=b", headers, client=client), state or found())
+    return redirect and dict(redirect.headers)["Location"]
+
+
+def test_browser_of_another_machine_is_sent_to_tls_on_the_same_port():
+    assert visit() == "https://h1:8080/login?a=b"
+    assert visit(host="[2001:db8::1]") == "https://[2001:db8::1]:80/login?a=b"
+    assert visit(host="corral.example", x_forwarded_for="198.51.100.1") == "https://corral.example/login?a=b"
+
+
+def test_other_clients_and_browsers_on_a_safe_path_keep_plain_http():
+    behind_proxy = msgspec.structs.replace(found(), settings={"trusted.proxies": "192.0.2.0/24"})
+    assert visit(behind_proxy) is None
+    assert visit(client="127.0.0.1") is None
+    assert visit(x_forwarded_proto="https") is None
+    assert visit(sec_fetch_mode="navigate") is None
+    assert visit(user_agent="Go-http-client/1.1") is None
+    assert visit(accept="application/json") is None
