@@ -8,11 +8,11 @@ the details are in the audit log.
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
-from urllib.parse import urlencode
+from urllib.parse import urldefrag, urlencode
 
 import msgspec
 
-from node.api.calls.browser import cookie_header, cookie_of
+from node.api.calls.browser import cookie_header, cookie_of, split_session
 from node.api.calls.call import NodeContext, Urls
 from node.api.calls.context import Scope, urls_of
 from node.api.calls.ids import format_id
@@ -122,7 +122,9 @@ class _LoginStep:
         self._who = person.identity.login
         session = await self._node.access.admit(row, person)
         self._audit(201, "", session.account.id)
-        return _see_other(login.page, session_cookies(session.token, SESSION_MS // 1000, Urls(login.back_url)))
+        for_page, for_cookie = split_session(session.token)
+        cookies = session_cookies(for_cookie, SESSION_MS // 1000, Urls(login.back_url))
+        return _see_other(f"{urldefrag(login.page).url}#session={for_page}", cookies)
 
     def fail(self, error: Exception) -> Response:
         reason, status = _reason_of(error)

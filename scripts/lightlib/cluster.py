@@ -84,8 +84,7 @@ class Answer:
 
     status: int
     body: Any
-    cookies: tuple[str, ...] = ()
-    """Those that it sets, as `name=value`."""
+    headers: http.client.HTTPMessage = field(default_factory=http.client.HTTPMessage, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,8 +169,7 @@ class LightNode:
             raise ConnectionError(f"{self.name}: {error!r}") from error
         finally:
             connection.close()
-        cookies = tuple(value.partition(";")[0] for value in answer.headers.get_all("Set-Cookie", []))
-        return Answer(answer.status, json.loads(raw) if raw else None, cookies)
+        return Answer(answer.status, json.loads(raw) if raw else None, answer.headers)
 
     def cluster(self) -> Any:
         """Return this node's picture of the cluster; None where it gives none."""

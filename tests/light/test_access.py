@@ -67,7 +67,8 @@ def test_session_in_a_cookie_counts_at_the_other_nodes_too(light: LightCluster) 
     assert ask(first, "POST", "/v1/localauthconfig", ENABLE).status == 201
     answer = ask(first, "POST", "/v1/token", {"code": "root:secret of root", "cookie": True})
     assert (answer.status, answer.body["jwt"]) == (201, None)
-    held = {"Cookie": next(cookie for cookie in answer.cookies if cookie.startswith("token="))}
+    held = {"Cookie": answer.headers.get_all("Set-Cookie")[-1].partition(";")[0]}
+    held["X-API-Session"] = answer.headers["X-API-Session"]
 
     def who(node: LightNode) -> str | None:
         told = node.ask("GET", "/v1/token", headers=held).body["data"][0]

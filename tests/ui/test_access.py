@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
-from tests.ui.conftest import NETWORK, PROJECT, address_of, profile
+from tests.ui.conftest import NETWORK, PROJECT, address_of, other_site, profile
 
 LOGIN, PASSWORD = "tonybai", "a good password"
 
@@ -91,6 +91,22 @@ def test_first_visit_warns_until_access_control_is_on(page: Page, open_node: Lig
     assert node.ask("GET", "/v1/projects").status == 401
     assert any(cookie["name"] == "token" and cookie["httpOnly"] for cookie in context.cookies())
     assert PASSWORD not in page.content()
+
+
+def test_what_another_port_is_sent_does_not_open_the_api(page: Page, node: LightNode) -> None:
+    page.goto(address_of(node))
+    log_in(page)
+    with other_site(node.address, "a container") as port:
+        answer = page.goto(f"http://{node.name}:{port}/v1/accounts")
+    sent = answer.request.all_headers()
+    assert "token=" in sent["cookie"]
+    assert node.ask("GET", "/v1/accounts", headers={"Cookie": sent["cookie"]}).status == 401
+
+    page.goto(address_of(node, "/v1/accounts"))
+    expect(page.get_by_role("heading", name="account list")).to_be_visible()
+    expect(page).to_have_url(address_of(node, "/v1/accounts"))
+    page.get_by_role("link", name="JSON").click()
+    expect(page.locator("body")).to_contain_text('"resourceType":"account"')
 
 
 def test_wrong_passwords_have_to_wait(page: Page, node: LightNode) -> None:
@@ -237,8 +253,9 @@ def test_tab_of_one_account_is_not_left_to_the_next(page: Page, context: Browser
     # Faster than a person, so that the first tab does not see the time without a login.
     switch = """async code => {
         const headers = { 'X-API-CSRF': /CSRF=([^;]*)/.exec(document.cookie)[1], Accept: 'application/json' }
-        await fetch('/v1/token', { method: 'DELETE', headers })
-        await fetch('/v1/token', { method: 'POST', headers, body: JSON.stringify(code) })
+        await fetch('/v1/token', { method: 'DELETE', headers: { ...headers, 'X-API-Session': localStorage.session } })
+        const answer = await fetch('/v1/token', { method: 'POST', headers, body: JSON.stringify(code) })
+        localStorage.session = answer.headers.get('X-API-Session')
     }"""
     other.evaluate(switch, code)
     expect(page.get_by_role("button", name="Account")).to_contain_text("erin")

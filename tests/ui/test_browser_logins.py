@@ -8,7 +8,7 @@ from typing import Any
 
 import httpx
 import pytest
-from playwright.sync_api import Page
+from playwright.sync_api import Page, expect
 
 from node.auth.providers.oidc import Oidc, OidcSettings
 from node.auth.providers.provider import LoginRefused, ProviderError, Redirect
@@ -49,7 +49,10 @@ def consent(page: Page, subject: str) -> None:
 
 
 def who_is_in(page: Page) -> tuple[str, str]:
-    token = page.evaluate("async () => (await fetch('/v1/token?_format=json')).json()")["data"][0]
+    expect(page.get_by_role("button", name="Account")).to_be_visible()
+    assert "#" not in page.url
+    ask = "async () => (await fetch('/v1/token?_format=json&token=' + localStorage.session)).json()"
+    token = page.evaluate(ask)["data"][0]
     return token["user"], token["userType"]
 
 
@@ -108,11 +111,12 @@ class Visitor:
 
     def __init__(self, hosts: list[LightNode]) -> None:
         self._hosts, self.cookies = hosts, dict[str, str]()
+        self._half = ""
 
     def get(self, url: str, host: int | None = None) -> httpx.Response:
         place = url if host is None else self._hosts[host].url + httpx.URL(url).raw_path.decode()
         cookie = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        answer = httpx.get(place, headers={"Cookie": cookie}, trust_env=False, timeout=30)
+        answer = httpx.get(place, headers={"Cookie": cookie, "X-API-Session": self._half}, trust_env=False, timeout=30)
         self.cookies |= dict(each.partition(";")[0].split("=") for each in answer.headers.get_list("set-cookie"))
         return answer
 
@@ -122,7 +126,9 @@ class Visitor:
         return self.get(self.get(at_site, 0).headers["location"]).headers["location"]
 
     def end(self, callback: str) -> str:
-        return self.get(callback, 1).headers["location"]
+        page, _, half = self.get(callback, 1).headers["location"].partition("#session=")
+        self._half = half or self._half
+        return page
 
     @property
     def user(self) -> str | None:

@@ -22,6 +22,8 @@ COOKIE_BITS = 80
 """The number of random bits in a CSRF token."""
 SESSION_COOKIE = "token"
 """The name of the cookie with the session token, set by Rancher's UI or node.api.resources.session_tokens."""
+SESSION_HEADER = "X-API-Session"
+"""The header with the half of a session token that our pages keep: see `split_session`."""
 API_HOST = "api.host"
 """The setting with the cluster's public URL."""
 BROWSER_HEADERS = ("accept-language", "cookie", "referer", "sec-fetch-mode", "sec-fetch-site")
@@ -46,6 +48,21 @@ def wants_html(request: Request, params: Sequence[tuple[str, str]]) -> bool:
     accept = (request.header("accept") or "*/*").lower()
     # Scripts in pages send `application/json, */*`; a browser's own requests never name JSON.
     return is_browser(request) and "json" not in accept and ("*/*" in accept or "html" in accept)
+
+
+def split_session(token: str) -> tuple[str, str]:
+    """Split a session token into the half for a page's storage, and the half for its cookie.
+
+    Browsers send cookies to every port of a host, and so to containers; storage belongs to one port, but scripts can
+    read it. Neither half follows from the other: the first has the random id of the session, the second its signature.
+    """
+    claims, _, signature = token.rpartition(".")
+    return claims, signature
+
+
+def is_half_session(cookie: str | None) -> bool:
+    """Whether a session cookie comes from `split_session`.  That of Rancher's UI has the whole token."""
+    return cookie is not None and "." not in cookie
 
 
 def check_csrf(request: Request, method: str, urls: Urls) -> None:

@@ -11,7 +11,7 @@ from ipaddress import IPv6Address
 
 import msgspec
 
-from node.api.calls.browser import SESSION_COOKIE, is_browser
+from node.api.calls.browser import SESSION_COOKIE, SESSION_HEADER, is_browser, is_half_session
 from node.api.calls.call import Urls
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Role
@@ -45,7 +45,7 @@ def caller_of(
     Raises ApiError 403 if a key made for kubectl or Docker is used outside its proxy path.
     """
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"
-    cookie, authorization = session_cookie(request), request.header("authorization")
+    cookie, authorization = _token_of_cookie(request, query), request.header("authorization")
     given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"), request.certificate)
     caller = authenticate_caller(given, state, keys, now_ms, lasting=lasting)
     if caller.session is None and cookie is not None and _may_be_cached_key(request):
@@ -59,6 +59,14 @@ def caller_of(
     return caller
 
 
+def _token_of_cookie(request: Request, query: Mapping[str, str]) -> str | None:
+    """Return the cookie's session token, completed with the page's half.  Links and websockets have that in `query`."""
+    cookie = session_cookie(request)
+    if not is_half_session(cookie):
+        return cookie
+    return f"{request.header(SESSION_HEADER.lower()) or query.get('token', '')}.{cookie}"
+
+
 def _may_be_cached_key(request: Request) -> bool:
     """Return whether a browser may have added a key that was once typed into its password dialog.
 
@@ -69,7 +77,7 @@ def _may_be_cached_key(request: Request) -> bool:
 
 
 def session_cookie(request: Request) -> str | None:
-    """Return the session token in the cookie, valid or not."""
+    """Return the value of the session cookie, valid or not."""
     cookie = request.header("cookie")
     if cookie is None:
         return None
@@ -80,11 +88,11 @@ def session_cookie(request: Request) -> str | None:
 def unauthorized(request: Request) -> ApiError:
     """Return the 401 error for a request: `SessionEnded` if it relied on a session cookie, else `Unauthorized`.
 
-    The CHALLENGE header, which opens a browser's password dialog, is omitted for websockets and for requests with
-    `X-API-No-Challenge: true`.
+    The CHALLENGE header, which opens a browser's password dialog, is omitted for websockets, for requests with
+    `X-API-No-Challenge: true`, and with the cookie of our pages: the explorer then asks again with the other half.
     """
     is_quiet = (request.header("x-api-no-challenge") or "").lower() == "true" or request.header("upgrade") is not None
-    headers = () if is_quiet else (CHALLENGE,)
+    headers = () if is_quiet or is_half_session(session_cookie(request)) else (CHALLENGE,)
     if session_cookie(request) is not None and (request.header("authorization") is None or _may_be_cached_key(request)):
         return ApiError("SessionEnded", "this session is over: log in again", status=401, headers=headers)
     return ApiError("Unauthorized", headers=headers)

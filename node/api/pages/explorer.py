@@ -77,6 +77,7 @@ def _document(page: Page) -> str:
         tag("p", page.warning, class_="warning", role="alert") if page.warning else EMPTY,
         tag("main", tag("h1", title), _content(page)),
         data_type=str(page.body.get("type")),
+        data_code=str(page.body.get("code")) if page.body.get("type") == "error" else None,
     )
     return f"<!doctype html>\n{tag('html', head, body, lang='en')}\n"
 

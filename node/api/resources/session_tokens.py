@@ -1,7 +1,8 @@
 """The `/v1/token` endpoint: logs in, logs out, and tells who is logged in. It needs no credentials.
 
 By default a login returns the session token in the field `jwt`; Rancher's UI writes it into a cookie by script, and
-deletes that to log out. If the login request sets the field `cookie`, the token comes in an HttpOnly cookie instead.
+deletes that to log out. If the login request sets the field `cookie`, half of the token comes in an HttpOnly cookie
+instead, and the other half in a header.
 """
 
 from collections.abc import Mapping
@@ -9,7 +10,15 @@ from typing import Any
 
 from node.api.audit.entries import AuditedRequest
 from node.api.calls.access import Access, NewSession, code_of, is_local_login, login_of
-from node.api.calls.browser import SESSION_COOKIE, check_host_header, cookie_header, cookie_of, is_browser
+from node.api.calls.browser import (
+    SESSION_COOKIE,
+    SESSION_HEADER,
+    check_host_header,
+    cookie_header,
+    cookie_of,
+    is_browser,
+    split_session,
+)
 from node.api.calls.call import Urls
 from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
@@ -33,11 +42,7 @@ from node.state.tables.members import find_account
 Headers = tuple[tuple[str, str], ...]
 
 _PATHS = ("/r/projects", "/v1-catalog", "/v1")
-"""Paths of the session cookie.
-
-Browsers send cookies to all ports of a host, including those of containers; narrow paths at least keep the cookie out
-of most such requests.
-"""
+"""Paths of the session cookie: narrow, because applications on other ports may have a cookie of the same name."""
 
 
 def _oauth_values(state: State, urls: Urls) -> Json:
@@ -73,13 +78,13 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
     }
 
 
-def session_cookies(token: str, seconds: int, urls: Urls) -> Headers:
-    """Return the Set-Cookie headers that store a session token for `seconds`; 0 deletes the cookies.
+def session_cookies(value: str, seconds: int, urls: Urls) -> Headers:
+    """Return the Set-Cookie headers that store the cookie's half of a session for `seconds`; 0 deletes the cookies.
 
     Each path prefix of the API needs its own cookie, since to a browser `/v1-catalog` is not below `/v1`.
     """
     scopes = (f"Path={path}; HttpOnly; Max-Age={seconds}" for path in _PATHS)
-    return tuple(cookie_header(SESSION_COOKIE, token, scope, urls) for scope in scopes)
+    return tuple(cookie_header(SESSION_COOKIE, value, scope, urls) for scope in scopes)
 
 
 def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
@@ -131,8 +136,9 @@ async def _log_in(
     headers = _device_cookie(request, urls, login)
     if not wants_cookie:
         return 201, _values(state, urls, login.account, login.token), headers
-    cookies = session_cookies(login.token, SESSION_MS // 1000, urls)
-    return 201, _values(state, urls, login.account), (*headers, *cookies)
+    for_page, for_cookie = split_session(login.token)
+    cookies = session_cookies(for_cookie, SESSION_MS // 1000, urls)
+    return 201, _values(state, urls, login.account), (*headers, *cookies, (SESSION_HEADER, for_page))
 
 
 def _text(data: Mapping[str, Any], name: str) -> str:

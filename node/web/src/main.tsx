@@ -2,6 +2,7 @@
 import { batch, effect, signal } from "@preact/signals";
 import { type ComponentType, render } from "preact";
 import { ApiError, isSignedOut } from "./api/client.ts";
+import { takeSessionFromAddress } from "./api/session.ts";
 import {
   defaultEnvironment,
   homeOf,
@@ -127,6 +128,7 @@ function App() {
   );
 }
 
+takeSessionFromAddress();
 effect(() => {
   document.documentElement.lang = language.value === "zh" ? "zh-CN" : "en";
 });

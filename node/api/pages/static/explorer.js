@@ -1,9 +1,29 @@
-// Sends the explorer's forms as JSON; everything that only reads works without this file.
+// Sends the explorer's forms as JSON, and completes the session of the web pages.  With a key, reading needs no script.
 "use strict";
 
 function cookie(name) {
   const found = document.cookie.split("; ").find((part) => part.startsWith(name + "="));
   return found === undefined ? "" : found.slice(name.length + 1);
+}
+
+// The pages keep half of their session here, and the other half in a cookie.
+const session = localStorage.getItem("session");
+
+// A link sends no header, so a page that was refused is asked for again, with the half in its address.
+function completeSession() {
+  const url = new URL(location.href);
+  const withSession = (address) => {
+    address.searchParams.set("token", session);
+    return address.href;
+  };
+  const json = document.querySelector("a.json");
+  json.href = withSession(new URL(json.href));
+  if (url.searchParams.get("token") === session) {
+    url.searchParams.delete("token");
+    history.replaceState(null, "", url);
+  } else if (document.body.dataset.code === "SessionEnded") {
+    location.replace(withSession(url));
+  }
 }
 
 function valueOf(control) {
@@ -48,6 +68,7 @@ async function send(event) {
   if (method === "DELETE" && !window.confirm("Delete this?")) return;
   try {
     const headers = { Accept: "application/json", "Content-Type": "application/json", "X-API-CSRF": cookie("CSRF") };
+    if (session) headers["X-API-Session"] = session;
     const body = method === "DELETE" ? undefined : JSON.stringify(bodyOf(form));
     const url = new URL(form.dataset.url);
     // The page's own origin: behind a proxy the API may know itself under another name.
@@ -68,6 +89,7 @@ async function send(event) {
 }
 
 function start() {
+  if (session) completeSession();
   for (const form of document.querySelectorAll("form.send")) {
     for (const control of form.elements) control.dataset.before = control.value;
     form.addEventListener("submit", send);

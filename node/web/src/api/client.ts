@@ -1,6 +1,7 @@
 /** Requests to the API of the node that served this page. */
 import { signal } from "@preact/signals";
 import { parseAnswer } from "./parse.ts";
+import { keepSession, SESSION_HEADER, sessionHalf } from "./session.ts";
 
 /** Why a request failed; `status` 0 means that this node did not answer. */
 export class ApiError extends Error {
@@ -74,6 +75,8 @@ export async function request<T>(
 export async function accepted(method: Method, path: string, body: unknown, extras: Extras = {}): Promise<Response> {
   for (;;) {
     const response = await send(method, localPath(path), body, extras);
+    const half = response.headers.get(SESSION_HEADER);
+    if (half) keepSession(half);
     if (response.ok) return response;
     if (response.status !== 401 || extras.isLogin)
       throw marked(errorOf(response, await contentOf(response)), method, path);
@@ -122,6 +125,8 @@ async function send(method: Method, path: string, body: unknown, { key, type, si
   if (key) headers["Authorization"] = `Basic ${btoa(key)}`;
   const cookie = /(?:^|; )CSRF=([^;]*)/.exec(document.cookie)?.[1];
   if (cookie) headers["X-API-CSRF"] = cookie;
+  const half = sessionHalf();
+  if (half) headers[SESSION_HEADER] = half;
   try {
     const text = body === undefined ? null : type ? String(body) : JSON.stringify(body);
     return await fetch(path, { method, headers, body: text, signal: signal ?? null });

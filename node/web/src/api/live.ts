@@ -2,6 +2,7 @@
 import { signal } from "@preact/signals";
 import { clusterNow, noteTime } from "./clock.ts";
 import { parseAnswer } from "./parse.ts";
+import { withSession } from "./session.ts";
 
 /** What the connection says of itself and of the cluster; times in milliseconds. */
 export interface Standing {
@@ -73,7 +74,7 @@ export class Live {
   #connect(): void {
     clearTimeout(this.#timer);
     this.#drop();
-    const socket = new WebSocket(this.#url);
+    const socket = new WebSocket(withSession(this.#url));
     this.#socket = socket;
     this.#isFollowing = false;
     socket.onmessage = (event: MessageEvent<string>) => this.#read(event.data);

@@ -3,6 +3,7 @@ import { Menu as Bars, ChevronDown, CircleHelp, Languages, Search } from "lucide
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { remove } from "../api/client.ts";
+import { dropSession } from "../api/session.ts";
 import { forgetAll, homeOf, inEnvironment, me, orchestration, projects, schemas, store } from "../context.ts";
 import { go, place } from "../router.ts";
 import { labelOf, type MenuEntry, type Section, sections } from "../routes.ts";
@@ -189,6 +190,7 @@ function Account() {
   if (!known?.accountId) return null;
   const logOut = async () => {
     await remove("/v1/token").catch(() => {});
+    dropSession();
     forgetAll();
   };
   const ofLocal = [

@@ -7,6 +7,7 @@ import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/ho
 import { localPath, save } from "../api/client.ts";
 import type { LogLine } from "../api/loglines.ts";
 import { actionSource, type LogSource, type LogStanding, LogStream } from "../api/logstream.ts";
+import { withSession } from "../api/session.ts";
 import { listUrl, store } from "../context.ts";
 import { inBrowser } from "../memory.ts";
 import { queryOf, setQuery } from "../router.ts";
@@ -134,7 +135,7 @@ export function LogsOf({ url, name, source, hasNames, isMixed = false, file }: S
         {file ? (
           <a
             class="push"
-            href={localPath(`${file}?lines=${MOST_DOWNLOADED}&timestamps=${hasTimes}`)}
+            href={withSession(localPath(`${file}?lines=${MOST_DOWNLOADED}&timestamps=${hasTimes}`))}
             download={`${name}.log`}
           >
             {words.download}

@@ -28,12 +28,15 @@ class Page:
         """The last `Set-Cookie` of each name, whole."""
         self.last: list[str] = []
         """All of the last answer."""
+        self.half = ""
+        """What the page keeps of its session."""
 
     async def ask(self, method: str, path: str, body: Any = None, **more: str) -> Answer:
         headers = {**QUIET, **self.headers(), **{name.replace("_", "-"): value for name, value in more.items()}}
         data = b"" if body is None else msgspec.json.encode(body)
         response = await self.client.raw(method, path, data, {name: value for name, value in headers.items() if value})
         self.last = []
+        self.half = dict(response.headers).get("X-API-Session", self.half)
         for value in (value for name, value in response.headers if name == "Set-Cookie"):
             name, _, rest = value.partition("=")
             self.set[name] = value
@@ -45,7 +48,7 @@ class Page:
 
     def headers(self) -> Mapping[str, str]:
         cookies = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
-        return {"Cookie": cookies, "X-API-CSRF": self.cookies.get("CSRF", "")}
+        return {"Cookie": cookies, "X-API-CSRF": self.cookies.get("CSRF", ""), "X-API-Session": self.half}
 
     async def log_in(self, login: str = "root", password: str = "secret of root") -> Answer:
         answer = await self.ask("POST", "/v1/token", {"code": f"{login}:{password}", "cookie": True})
@@ -75,6 +78,19 @@ async def test_page_gets_a_session_that_scripts_cannot_read() -> None:
     )
     assert secure.status == 201
     assert page.set["token"].endswith("; Secure")
+
+
+async def test_neither_the_cookie_nor_the_half_of_the_page_opens_the_api_alone(autojump_clock: MockClock) -> None:
+    replica, _ = await enabled()
+    page, other = Page(replica), Page(replica)
+    await page.log_in()
+    await other.log_in()
+    for half in ("", other.half):
+        assert (await page.ask("GET", "/v1/accounts", X_API_Session=half)).status == 401
+    for token in (page.cookies["token"], page.half):
+        assert (await Client(replica, token=token).get("/v1/accounts")).status == 401
+    assert (await page.ask("GET", f"/v1/accounts?token={page.half}", Cookie="")).status == 401
+    assert (await page.ask("GET", f"/v1/accounts?token={page.half}", X_API_Session="")).status == 200
 
 
 async def test_clients_that_do_not_ask_get_no_cookie_and_the_session_in_the_answer() -> None:
@@ -128,7 +144,7 @@ async def test_logging_out_ends_the_session_and_clears_the_cookie_even_if_it_was
     page = Page(replica)
     for status in (200, 401):
         await page.log_in()
-        stolen = page.cookies["token"]
+        stolen = f"{page.half}.{page.cookies['token']}"
         if status == 401:
             replica.now += SESSION_MS
         assert (await page.ask("DELETE", "/v1/token")).status == status
@@ -218,7 +234,9 @@ async def test_other_pages_open_no_websocket_with_the_session(origin: str) -> No
 
     async def knock(**more: str) -> Any:
         headers = tuple({**asked, **more}.items())
-        return await page.client.api.upgrade(Request("GET", "/v1/projects/1a5/subscribe", headers=headers))
+        return await page.client.api.upgrade(
+            Request("GET", "/v1/projects/1a5/subscribe", f"token={page.half}", headers)
+        )
 
     refused = await knock(origin=origin)
     assert isinstance(refused, Response)

@@ -1,4 +1,6 @@
 /** A shell in a pod's container.  Each message of the websocket begins with the number of its channel. */
+
+import { withSession } from "../../api/session.ts";
 import type { Ending } from "../../api/shell.ts";
 import { type OpenShell, ShellPage } from "../../parts/shell.tsx";
 import { speak } from "../../words/index.ts";
@@ -45,7 +47,10 @@ const execIn =
   (command, onOutput, onEnd) =>
     new Promise((resolve, reject) => {
       const query = command.map((part) => `&command=${encodeURIComponent(part)}`).join("");
-      const socket = new WebSocket(`${location.origin.replace(/^http/, "ws")}${url}${query}`, "v4.channel.k8s.io");
+      const socket = new WebSocket(
+        withSession(`${location.origin.replace(/^http/, "ws")}${url}${query}`),
+        "v4.channel.k8s.io",
+      );
       socket.binaryType = "arraybuffer";
       let ending: Ending = { code: null, reason: "" };
       const send = (channel: number, text: string) =>

@@ -2,6 +2,7 @@
 import { useState } from "preact/hooks";
 import { post } from "../../api/client.ts";
 import { isBuiltIn, mayHaveDomains } from "../../api/services.ts";
+import { withSession } from "../../api/session.ts";
 import type { Domain, Service } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { ActionButton, Problem } from "../../parts/action.tsx";
@@ -126,7 +127,7 @@ function CertificateState({ row }: { row: Domain }) {
       <p class="soft line">
         {ends && <span>{words.until(formatTime(ends))}</span>}
         {state === "private" && row.links["authority"] && (
-          <a href={row.links["authority"]} download="authority.pem">
+          <a href={withSession(row.links["authority"])} download="authority.pem">
             {words.authority}
           </a>
         )}

@@ -1,5 +1,6 @@
 /** A stack as compose files: to read, to copy, or to take along. */
 import { localPath, post } from "../../api/client.ts";
+import { withSession } from "../../api/session.ts";
 import type { ComposeConfig, Environment } from "../../api/types.ts";
 import { store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
@@ -32,7 +33,7 @@ export function Compose({ stack }: { stack: Environment }) {
     <>
       <p class="line section">
         <span class="soft">{words.says}</span>
-        <a class="button is-small push" href={localPath(stack.links["composeConfig"] ?? "")} download>
+        <a class="button is-small push" href={withSession(localPath(stack.links["composeConfig"] ?? ""))} download>
           {words.download}
         </a>
       </p>
