@@ -1,5 +1,6 @@
 """A cluster of daemons on loopback addresses, with all its files in one folder."""
 
+import fcntl
 import http.client
 import json
 import os
@@ -13,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from random import SystemRandom
 from types import MappingProxyType, TracebackType
@@ -32,6 +34,7 @@ CLUSTER = "/v1/clusters/cluster"
 T = TypeVar("T")
 
 _may_fork = False
+_reserved = set[int]()
 
 
 def allow_forks() -> None:
@@ -62,7 +65,7 @@ def eventually(
 
 
 def free_port(address: str) -> int:
-    """Return a port of `address` that is free for TCP and UDP.
+    """Return a port of `address` that is free for TCP and UDP, and that no other call gets while this process runs.
 
     Below those that the kernel draws for outgoing connections: one of them may be taken at any moment.
     """
@@ -75,7 +78,24 @@ def free_port(address: str) -> int:
         ):
             tcp.bind((address, port))
             udp.bind((address, port))
+            _reserve(port)
             return port
+
+
+def _reserve(port: int) -> None:
+    """Keep a port from other calls and processes, also while no daemon listens on it; OSError if one has it.
+
+    A lock on one byte of a file costs no descriptor, and ends with its process.
+    """
+    if port in _reserved:
+        raise OSError(f"port {port} is reserved")
+    fcntl.lockf(_reservations(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+    _reserved.add(port)
+
+
+@cache
+def _reservations() -> int:
+    return os.open(Path(tempfile.gettempdir(), f"corral-ports-{os.getuid()}"), os.O_RDWR | os.O_CREAT, 0o600)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +128,8 @@ class LightNode:
     dns_port: int
     release: Path = ROOT
     """The folder whose `node` package runs: this checkout, or an earlier release (scripts/lightlib/releases.py)."""
+    overlay_port: int = field(default_factory=lambda: free_port("0.0.0.0"))
+    """Several clusters may be on these addresses, and a join tries the port of the overlay, too."""
     process: "subprocess.Popen[bytes] | Fork | None" = None
     logs: list[Path] = field(default_factory=list)
 
@@ -136,9 +158,7 @@ class LightNode:
     def flags(self) -> list[str]:
         """Return the options of the first start."""
         chosen = ["--name", self.name, "--advertise", self.address]
-        ports = {"--api-port": self.api_port, "--peer-port": self.peer_port}
-        # Several clusters may be on these addresses, and a join tries the port of the overlay, too.
-        ports["--overlay-port"] = free_port("0.0.0.0")
+        ports = {"--api-port": self.api_port, "--peer-port": self.peer_port, "--overlay-port": self.overlay_port}
         return [*chosen, *(word for name, port in ports.items() for word in (name, str(port))), *self.place_flags()]
 
     def log(self) -> str:
@@ -211,10 +231,7 @@ class LightCluster:
         """Return a new host, with ports of its own and nothing running."""
         number = len(self.nodes) + 1
         address, name = f"{self.network}.{number}", name or f"h{number}"
-        ports = set[int]()
-        while len(ports) < 3:  # A port stays free until the node starts, so it can be drawn twice.
-            ports.add(free_port(address))
-        api_port, peer_port, dns_port = ports
+        api_port, peer_port, dns_port = (free_port(address) for _ in range(3))
         folder = self.folder / f"h{number}"
         folder.mkdir(parents=True)
         node = LightNode(name, address, folder, api_port, peer_port, dns_port, release)
