@@ -225,10 +225,14 @@ class Claims:
         return host_of_node(self.consensus.state, self.identity.current.node)
 
     def _persist_claim(self, starts: StartRecord) -> Claim:
-        """Write the claim down before it is sent: the cluster may record it even if no reply arrives."""
+        """Write the claim down before it is sent: the cluster may record it even if no reply arrives.
+
+        On a full disk the claim goes out all the same. Until it is written, only this place can start the host again.
+        """
         known = remember_start(starts.known, self.start)
         if known != starts.known:
-            write_checked(self.path, msgspec.json.encode(StartRecord(starts.machine or self.place.machine, known)))
+            with suppress(OSError):
+                write_checked(self.path, msgspec.json.encode(StartRecord(starts.machine or self.place.machine, known)))
         return Claim(self.identity.current.node, self.start, self.place.folder, known)
 
     async def _ask(self, claim: Claim, host: Host) -> Sequence[ClaimReply]:

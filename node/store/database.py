@@ -44,6 +44,8 @@ class Database:
 
     def _set_up(self) -> None:
         with self.reading():
+            # Without other readers SQLite needs no file for shared memory, and so opens on a full disk, too.
+            self.execute("PRAGMA locking_mode = EXCLUSIVE")
             if self.one("PRAGMA page_count") == (0,):
                 self.execute(
                     "PRAGMA auto_vacuum = INCREMENTAL"
@@ -67,7 +69,7 @@ class Database:
         """Make durable what any process has written to the file and its write-ahead log.  Raises OSError.
 
         The descriptor stays open as long as the connection. Closing it would drop SQLite's POSIX locks on the file, and
-        another program that opens the database would then delete the write-ahead log that is still in use ("How To
+        another program could then open the database and delete the write-ahead log that is still in use ("How To
         Corrupt An SQLite Database File", 2.2).
         """
         if self._descriptor is None:

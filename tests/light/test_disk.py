@@ -3,7 +3,9 @@
 import os
 import resource
 import shutil
+import signal
 import socket
+import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -11,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from node.runtime.failpoints import SNAPSHOT_VARIABLE
-from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
+from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually, run_node
 from scripts.lightlib.failover import STACKS
 from tests.light.test_failpoints import OFTEN
 from tests.tiers import variants
@@ -106,8 +108,8 @@ def disk_of(node: LightNode) -> Path:
 
 
 @contextmanager
-def full(node: LightNode) -> Iterator[None]:
-    ballast = disk_of(node) / "ballast"
+def full(disk: Path) -> Iterator[None]:
+    ballast = disk / "ballast"
     with suppress(OSError), ballast.open("wb", buffering=0) as file:
         while file.write(bytes(64 * 1024)):
             pass
@@ -128,7 +130,7 @@ def test_cluster_goes_on_when_the_disk_of_one_voter_is_full(light: LightCluster,
     eventually(lambda: len((first.cluster() or {}).get("voters", ())) == 3, "all vote")
     if leads:
         make_lead(light, small)
-    with full(small):
+    with full(disk_of(small)):
         written = []
         for number in range(200):
             node = (first, second)[number % 2]
@@ -179,3 +181,26 @@ def make_lead(light: LightCluster, wanted: LightNode) -> None:
         light.leader(among=[node for node in light.nodes if node is not leader])
         light.start(leader)
     raise AssertionError(f"{wanted.name} does not get to lead")
+
+
+@needs_root
+@pytest.mark.parametrize("ending", variants([signal.SIGTERM], [signal.SIGKILL]))
+def test_daemon_starts_read_only_on_a_full_disk(light, ending):
+    node = light.host()
+    with subprocess.Popen([*on_a_small_disk(node), "sh", "-c", "echo; cat"], stdin=-1, stdout=-1) as holder:
+        holder.stdout.readline()
+        within = ("nsenter", f"--target={holder.pid}", "--mount", f"--wd={ROOT}")
+        light.launch(node, ["start", *node.flags(), "--access-control", "none"], within=within)
+        light.wait_active(node)
+        assert node.ask("POST", STACKS, {"name": "before"}).status == 201
+        light.stop(node, ending)
+        with full(Path(f"/proc/{holder.pid}/root{node.data}")):
+            light.launch(node, ["start", *node.place_flags()], within=within)
+            eventually(lambda: alarms(node) or not node.is_running(), "the host says that its disk is full")
+            assert node.is_running(), node.log()
+            assert "make room" in alarms(node)[0]
+            assert stacks(node) == {"before"}
+            eventually(lambda: answers_names(node), "names are answered")
+            assert node.ask("POST", STACKS, {"name": "not-now"}).status == 503
+        eventually(lambda: node.ask("POST", STACKS, {"name": "after"}).status == 201, "changes work again")
+        assert stacks(node) == {"before", "after"}
