@@ -23,8 +23,11 @@ from protocol.ids import NODE_DOMAIN, NodeId, parse_node_id
 
 CA_VALID_FOR = timedelta(days=3652)
 NODE_VALID_FOR = timedelta(days=90)
-BACKDATED = timedelta(hours=1)
-"""A certificate begins this much before its issue, so that a host whose clock runs behind can use it at once."""
+BACKDATED = timedelta(days=366)
+"""A certificate begins this much before its issue, so that it still works after a clock that ran ahead is corrected.
+
+More would not do: Apple's systems refuse servers whose certificate spans more than 825 days.
+"""
 
 MAX_CERTIFICATE_BYTES = 8 * 1024
 MAX_CSR_BYTES = 4 * 1024
@@ -330,10 +333,9 @@ def verify_key(certificate: Certificate, key: PrivateKey) -> None:
         raise AuthenticityError("the certificate is for another key than this host's")
 
 
-def renew_at(certificate: Certificate) -> float:
-    """Return when to renew, in seconds since the epoch: two thirds into the certificate's life."""
-    begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-    return begin + (end - begin) * 2 / 3
+def renew_at(certificate: Certificate, valid_for: timedelta = NODE_VALID_FOR) -> float:
+    """Return when to renew, in seconds since the epoch: when a third of the time that it was issued for is left."""
+    return (certificate.not_valid_after_utc - valid_for / 3).timestamp()
 
 
 def utc(seconds: float) -> datetime:

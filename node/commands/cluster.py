@@ -56,6 +56,16 @@ class PurgeRows(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     """(table, id) pairs."""
 
 
+class RewindTimers(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Let the timers of rows begin now if they begin in the future, as they do after the clock was set back."""
+
+    SUBMITTED_BY = "leader"
+    SINCE = 6
+
+    rows: tuple[tuple[str, int], ...]
+    """(table, id) pairs."""
+
+
 class SealCaKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store a copy of the CA key that only `node` can decrypt, or delete it (`sealed` None)."""
 

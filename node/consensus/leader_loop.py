@@ -13,7 +13,7 @@ from random import Random
 
 import trio
 
-from node.commands import Batch, SealCaKey, SingleCommand
+from node.commands import Batch, RewindTimers, SealCaKey, SingleCommand
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import RefusedError, State, host_of_node
@@ -165,6 +165,8 @@ class LeaderLoop:
 
     async def _submit_round(self, commands: tuple[SingleCommand, ...], plan: int | None) -> None:
         """Submit the commands of a round; wait a little if none took effect."""
+        if any(isinstance(each, RewindTimers) for each in commands):
+            log.warning("the clock was set back: timers that would begin in the future begin now")
         try:
             if not await self._hand_in(commands, plan):
                 log.warning("none of %d planned changes was possible: %s", len(commands), str(commands[0])[:500])

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.peers.credentials import is_untrusted_ca_error, stranger_context
+from node.peers.credentials import is_untrusted_ca_error, is_wrong_time_error, stranger_context
 from node.peers.outbox import NETWORK_ERRORS
 from protocol.errors import DecodeError, ProtocolError
 from protocol.join import Endpoint, JoinMessage, decode_join, encode_join
@@ -19,6 +19,10 @@ REPLY_TIMEOUT = 30.0
 
 class OtherCaError(DecodeError):
     """The last endpoint that was tried presented a certificate from an untrusted CA."""
+
+
+class WrongTimeError(DecodeError):
+    """The last endpoint that was tried presented a certificate that is not in force by this host's clock."""
 
 
 @dataclass(slots=True)
@@ -53,7 +57,7 @@ class AnonymousConnection:
 async def connect_as_stranger(peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:
     """Connect to the first reachable peer without a client certificate, and verify it against `ca_pem`.
 
-    Raises DecodeError, or its subclass OtherCaError, if no peer can be used.
+    Raises DecodeError, or one of its subclasses above, if no peer can be used.
     """
     context = stranger_context(ca_pem)
     why, failure = "the cluster names no member", DecodeError
@@ -67,8 +71,11 @@ async def connect_as_stranger(peers: Sequence[Endpoint], ca_pem: str) -> Anonymo
             node_id_of(stream.getpeercert(binary_form=True) or b"")
             return AnonymousConnection(stream, endpoint.address, endpoint.port)
         except (trio.TooSlowError, ProtocolError, *NETWORK_ERRORS) as error:
-            why = f"no member's peer port answers; the last tried was {where}: {error or 'no answer'}"
+            cause = str(error) or error.__cause__ or "no answer"
+            why = f"no member's peer port answers; the last tried was {where}: {cause}"
             failure = OtherCaError if is_untrusted_ca_error(error) else DecodeError
+            if is_wrong_time_error(error):
+                why, failure = f"by this host's clock, the certificate of {where} is not in force", WrongTimeError
             if stream is not None:
                 await trio.aclose_forcefully(stream)
     raise failure(why)

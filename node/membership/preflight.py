@@ -213,10 +213,14 @@ def _explain_bind_error(error: OSError, kind: str, address: str, port: int, opti
 
 
 def check_certificate(certificate: "Certificate", now: float) -> Finding:
-    """Return a finding on this host's peer certificate: a warning within ALARM_DAYS of expiry, a failure after it.
+    """Return a finding on this host's peer certificate: it fails outside its dates, and warns near their end.
 
     `now` is in epoch seconds. No member accepts connections from a host whose certificate has expired.
     """
+    if now < certificate.not_valid_before_utc.timestamp():
+        detail = f"it begins only on {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC: no host talks to this one"
+        advice = "set the clock; if it is right now, and was ahead before, run `node cluster rotate ca` on the leader"
+        return Finding("certificate", "fail", detail, advice)
     until = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
     days = (certificate.not_valid_after_utc.timestamp() - now) / DAY_SECONDS
     if days > ALARM_DAYS:

@@ -9,14 +9,22 @@ from pathlib import Path
 
 from protocol.ids import NODE_DOMAIN, NodeId
 
-_WRONG_TIME_OR_NAME = (9, 10, 62)
-"""X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED and X509_V_ERR_HOSTNAME_MISMATCH."""
+_WRONG_TIME = (9, 10)
+"""X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED."""
+_WRONG_NAME = 62
+"""X509_V_ERR_HOSTNAME_MISMATCH."""
 
 
 def is_untrusted_ca_error(error: BaseException) -> bool:
     """Whether a handshake has failed because no trusted CA has signed the other side's certificate."""
     cause = error.__cause__
-    return isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code not in _WRONG_TIME_OR_NAME
+    return isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code not in (*_WRONG_TIME, _WRONG_NAME)
+
+
+def is_wrong_time_error(error: BaseException) -> bool:
+    """Whether a handshake has failed because the other side's certificate is not in force by this host's clock."""
+    cause = error.__cause__
+    return isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code in _WRONG_TIME
 
 
 def server_name(node: NodeId) -> str:

@@ -63,6 +63,7 @@ from node.state.tables import (
     state_backups as state_backups,
     swarm as swarm,
     system_stacks as system_stacks,
+    timers as timers,
     upgrades as upgrades,
     volume_backups as volume_backups,
     volume_moves as volume_moves,

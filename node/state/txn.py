@@ -302,16 +302,17 @@ class Txn:
         shared = {name: getattr(command, name) for name in _shared_fields(type(command), kind)}
         return kind(**{"id": self.next_id(kind), "created": self.at, **shared, **others})
 
-    def put(self, row: AnyRow) -> None:
+    def put(self, row: AnyRow, *, keeps_since: bool = False) -> None:
         """Write a row, new or changed; an equal row is no change.
 
-        For a container, host, stack or service, `since` is overwritten with the time when its state last changed.
+        For a container, host, stack or service, `since` is overwritten with the time when its state last changed,
+        unless `keeps_since` is set.
         """
         kind = type(row)
         table = TABLE_OF[kind]
         rows = self._tables.get(table) or self._writable(table)
         old = rows.get(row.id)
-        if (stage := _VISIBLE_STATE.get(kind)) is not None:
+        if not keeps_since and (stage := _VISIBLE_STATE.get(kind)) is not None:
             row = _with_since(old, row, self.at, stage)
         if old == row:
             return

@@ -11,6 +11,7 @@ from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
 from node.plan.leader.rounds import ClusterView
 from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
+from node.plan.leader.timers import plan_rewind
 from node.steps import finish
 
 
@@ -18,6 +19,7 @@ def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[Single
     """Return the commands that take the state towards what is wanted; `now` in milliseconds since the epoch."""
     builder = PlanBuilder(state, now, rng, lost=view.lost, dead_for=view.dead_for)
     finish(plan_purge(builder))
+    finish(plan_rewind(builder))
     finish(plan_hosts(builder, view.dead_for, view.lost))
     for service in state.services.values():
         if not builder.is_full:

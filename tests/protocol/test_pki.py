@@ -69,9 +69,9 @@ def test_certificate_says_in_which_environment_the_issuer_knows_the_node() -> No
     assert pki.environment_of(pki.certificate_to_der(issued())) is None
 
 
-def test_certificate_begins_an_hour_back_and_lasts_ninety_days() -> None:
+def test_certificate_begins_a_year_back_and_lasts_ninety_days() -> None:
     certificate = issued()
-    assert certificate.not_valid_before_utc == max(NOW - timedelta(hours=1), CA.not_valid_before_utc)
+    assert certificate.not_valid_before_utc == max(NOW - timedelta(days=366), CA.not_valid_before_utc)
     assert certificate.not_valid_after_utc == NOW + timedelta(days=90)
 
 
@@ -147,7 +147,7 @@ def test_certificate_of_another_authority_is_refused() -> None:
         pki.verify_issued_by(stranger, CA)
 
 
-@pytest.mark.parametrize("when", [NOW - timedelta(days=1), NOW + timedelta(days=91)])
+@pytest.mark.parametrize("when", [NOW - timedelta(days=367), NOW + timedelta(days=91)])
 def test_certificate_out_of_force_is_refused_with_a_hint_at_the_clock(when: datetime) -> None:
     with pytest.raises(AuthenticityError, match="check the clock"):
         pki.verify_issued_by(issued(), CA, when)
@@ -161,8 +161,7 @@ def test_certificate_for_another_key_is_refused_by_its_receiver() -> None:
 
 def test_renewal_is_due_two_thirds_into_the_life() -> None:
     certificate = issued()
-    life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    assert pki.utc(pki.renew_at(certificate)) == certificate.not_valid_before_utc + life * 2 / 3
+    assert pki.utc(pki.renew_at(certificate)) == NOW + timedelta(days=60)
 
 
 def test_keys_and_certificates_survive_their_text_forms() -> None:

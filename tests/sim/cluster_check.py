@@ -319,6 +319,11 @@ def _why_copies_differ(state: State, voters: Collection[NodeId]) -> str | None:
     return None if copies == set(voters) else f"{len(copies)} copies of the CA key for {len(voters)} voters"
 
 
+def _has_future_timers(state, now):
+    rows = (row for table in (state.hosts, state.services, state.containers) for row in table.values())
+    return any(row.removed is None and (row.since or 0) > now + MAX_BACK_MS for row in rows)
+
+
 def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
     """Return what the loops of a host still owe: its problems, its claim, its facts, its tunnel, its copy of a key."""
     for host in members:
@@ -334,6 +339,8 @@ def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
         # Waiting for it excuses nothing: the time to settle has a limit.
         is_done = {
             "noted which problems have begun or ended": not consensus.is_leader or problems == {*state.cluster.onsets},
+            "rewound the timers that lie in the future": not consensus.is_leader
+            or not _has_future_timers(state, consensus.time_ms()),
             "heard that all faults are over": not any(key.endswith("-fault") for key in problems),
             "reported its alarms": len(view.alarms) == len(row.alarms),
             "forgotten the wrong clocks that it heard while it led": consensus.is_leader or not heard_of,

@@ -141,6 +141,7 @@ USUALLY = 0.4
 OTHERS_SAY = (
     *(c.AddContainer, c.PlaceContainer, c.SetServiceState, c.FinishStackRemoval, c.PurgeRows, c.ReportContainers),
     *(c.MarkHostDown, c.MarkHostUp, c.DelayMove, c.StopDrainedHost, c.RollBackFailedUpgrade, c.AddBuiltInBalancer),
+    c.RewindTimers,
 )
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
@@ -363,6 +364,9 @@ FIELDS: dict[str, Draw] = {
     ),
     "HealthVerdict.container_id": lambda wisher: wisher.row("containers"),
     "HealthVerdict.starts": some(0, 2),
+    "RewindTimers.rows": lambda wisher: tuple(
+        (table, wisher.row(table)) for table in ("hosts", "services", "containers")
+    ),
     "PurgeRows.rows": lambda wisher: tuple(
         (table, wisher.rng.choice([1, *getattr(wisher.state, table)])) for table in wisher.rng.sample(tuple(TABLES), 3)
     ),

@@ -22,7 +22,7 @@ import trio
 from node.cli.joining import nat
 from node.cli.joining.host_io import THIS_HOST, JoinHostIO
 from node.config import DEFAULT_API_TLS, FEATURE_LEVEL, OVERLAY_PORTS, VERSION, ApiTls, Folders
-from node.membership.conversation import AnonymousConnection
+from node.membership.conversation import AnonymousConnection, WrongTimeError
 from node.membership.preflight import (
     ORCHESTRATION,
     LocalRequirements,
@@ -213,6 +213,10 @@ async def _conversation(
     """Connect to a member; errors in between become a JoinRefusedError."""
     try:
         conversation = await host_io.connect(info.peers, ca_pem)
+    except WrongTimeError as error:
+        raise JoinRefusedError(
+            str(error), "set the clock; if it is right, run `node doctor` on that member", own
+        ) from None
     except ProtocolError as error:
         advice = (
             "open the peer port (TCP 8090) on the members and see that they are up: `node status` there; "

@@ -24,6 +24,7 @@ from node.plan.leader.pull_tasks import plan_pull_tasks
 from node.plan.leader.purge import plan_purge
 from node.plan.leader.services.balancing import plan_balance
 from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
+from node.plan.leader.timers import plan_rewind
 from node.state import Allocations
 from node.state.resources.reservations import capacity_of
 from node.state.rules.affinity import is_global
@@ -93,7 +94,7 @@ class Planner:
         """`ClusterView.lost` of the last round.  A host whose daemon died first becomes lost with no row change."""
         self._timers: dict[int, int] = {}
         """The `PlanBuilder.timers` of earlier rounds that have not expired."""
-        self._resync_at = self._purge_at = self._balance_at = 0
+        self._resync_at = self._rewind_at = self._purge_at = self._balance_at = 0
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
 
@@ -137,6 +138,7 @@ class Planner:
             ):  # First: it makes room, which the rest may be waiting for.
                 self._purge_at = now + PURGE_INTERVAL_MS
                 yield from _isolated(plan, "rows that ended", plan_purge(plan))
+            yield from _isolated(plan, "timers", self._plan_rewind(plan))
             yield from _isolated(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
             yield from self._plan_services(plan)
             yield from self._plan_unplaced(plan)
@@ -206,6 +208,12 @@ class Planner:
             row, mark = plan.state.containers[row_id], plan.mark
             requeue = yield from plan_container(plan, row)
             self._unplaced.note(row_id, Outcome(row.environment_id, requeue, plan.mark != mark), plan.now)
+
+    def _plan_rewind(self, plan: PlanBuilder) -> Steps[None]:
+        if _is_due(self._rewind_at, plan.now, RESYNC_INTERVAL_MS):
+            mark = plan.mark
+            yield from plan_rewind(plan)
+            self._rewind_at = plan.now + (RESYNC_INTERVAL_MS if plan.mark == mark else PURGE_INTERVAL_MS)
 
     def _plan_stacks(self, plan: PlanBuilder) -> Steps[None]:
         before = len(plan.commands)

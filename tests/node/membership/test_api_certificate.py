@@ -215,7 +215,7 @@ def test_files_that_do_not_fit_are_refused(files: Files) -> None:
 
 def test_certificate_that_is_not_in_force_is_refused(files: Files) -> None:
     assert "is in force from" in refusal(files, later=91 * DAY)
-    assert "is in force from" in refusal(files, later=-1 * DAY)
+    assert "is in force from" in refusal(files, later=-367 * DAY)
 
 
 def test_missing_or_strange_files_are_refused(files: Files) -> None:

@@ -64,7 +64,7 @@ def ensure_leaf(pem: bytes, leaf: Leaf, authorities: KubeAuthorities, now: datet
         pass
     else:
         is_same = old.subject == _subject(leaf) and pki.names_of(old) == leaf.names
-        if is_same and pki.is_issued_by(old, ca, now) and now.timestamp() < pki.renew_at(old):
+        if is_same and pki.is_issued_by(old, ca, now) and now.timestamp() < pki.renew_at(old, LEAF_VALID_FOR):
             return pem
     return _sign(leaf, ca, pki.key_from_pem(authorities.keys[leaf.signer].encode()), now)
 

@@ -481,6 +481,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.AddDomainIssuer: _reserved(_new("domain_issuers")),
     c.StoreDomainCertificate: _reserved(_new("domain_certificates")),
     **dict.fromkeys((c.ClaimDomainOrder, c.ReportDomainProblem, c.RenewDomainCertificate), _reserved(_domain_step)),
+    c.RewindTimers: _nothing,
     # These rows have a limit of their own.
     **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.ReleaseVolumes, c.RemoveHost), _nothing),
 }

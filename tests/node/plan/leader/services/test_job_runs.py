@@ -288,3 +288,15 @@ def test_run_that_could_not_start_leaves_the_job_in_the_backups_of_its_environme
         cluster.apply(c.ReportContainers(node=node_id(row.host_id or 0), observations=(report,)))
         cluster.wait(0)
         assert finish(next_backup(cluster.state, cluster.state.hosts[row.host_id or 0], cluster.now)) is not None
+
+
+def test_job_runs_at_its_next_due_time_after_the_clock_is_set_back():
+    cluster = Cluster()
+    cluster.wait(3 * DAY)
+    cluster.report(status="exited", exit_code=0)
+    created = cluster.job.created
+    cluster.wait(-3 * DAY - HOUR)
+    assert (cluster.job.due_after, cluster.job.since, cluster.job.created) == (cluster.now, cluster.now, created)
+    assert (len(cluster.job.runs), cluster.problems) == (1, [])
+    cluster.wait(13 * HOUR)
+    assert (len(cluster.job.runs), cluster.last.due) == (2, DAY)
