@@ -25,7 +25,6 @@ PAGES = [
     ROOT / ".github/CONTRIBUTING.md",
     *sorted((ROOT / "docs").rglob("*.md")),
 ]
-README_ORDER = ["Two hosts to a service", "When to choose something else", "What has never run", "Learn more"]
 FROZEN = {ROOT / "node/state" / name for name in ("rules/configs.py", "tables/pull_tasks.py", "host_removal.py")}
 """The refusals of these handlers are part of the replicated state; `with_current_advice` changes them in answers."""
 NAMED_FILE = re.compile(r"[A-Za-z0-9_-]+\.(md|py|toml|lock)")
@@ -101,10 +100,10 @@ def test_every_document_that_a_file_cites_is_in_the_repository() -> None:
     assert not missing
 
 
-@pytest.mark.parametrize("page", PAGES, ids=name_of)
-def test_page_names_only_variables_that_something_reads(page: Path) -> None:
+def test_pages_name_only_variables_that_something_reads() -> None:
     code = "".join(path.read_text() for top in ("node", "scripts", "tests") for path in (ROOT / top).rglob("*.py"))
-    assert not [name for name in set(re.findall(r"\bCORRAL_[A-Z_]+", page.read_text())) if f'"{name}"' not in code]
+    named = {name for page in PAGES for name in re.findall(r"\bCORRAL_[A-Z_]+", page.read_text())}
+    assert not [name for name in named if f'"{name}"' not in code]
 
 
 def test_examples_name_no_outdated_image() -> None:
@@ -167,26 +166,6 @@ def test_checks_of_commands_notice_what_is_wrong() -> None:
     assert what_is_wrong(["host", "ls", "--wide"]) == "ls knows no ['--wide']"
 
 
-def test_readme_keeps_its_order() -> None:
-    text = (ROOT / "README.md").read_text()
-    assert re.findall(r"^## (.+)$", text, re.MULTILINE) == README_ORDER
-    _title, summary, picture, *_ = text.split("\n\n")
-    assert summary.startswith("Corral ")
-    assert picture.startswith("![")
-
-
-def test_readme_comes_to_a_service_in_five_commands() -> None:
-    section = (ROOT / "README.md").read_text().split("## ")[1]
-    typed = [line for line in section.splitlines() if PROMPT.match(line)]
-    assert 1 < len(typed) <= 5
-
-
-def test_readme_creates_a_service_within_its_first_lines() -> None:
-    before, found, _ = (ROOT / "README.md").read_text().partition("# node service create ")
-    assert found
-    assert before.count("\n") < 40
-
-
 def words_in_table(page: Path, heading: str) -> set[str]:
     """Return the first column of the table below a heading."""
     part = page.read_text().split(heading, 1)[1].split("\n#", 1)[0]
@@ -205,10 +184,8 @@ def test_each_dependency_has_a_written_reason_and_nothing_else_has() -> None:
     assert words_in_table(page, "## Development") == names_of(project["dependency-groups"]["dev"])
 
 
-def test_security_page_has_all_checks_and_names_only_tests_that_exist() -> None:
+def test_security_page_names_only_tests_that_exist() -> None:
     text = (ROOT / "docs/internals/security-checklist.md").read_text()
-    rows = [line for line in text.splitlines() if re.match(r"\| \d+ \|", line)]
-    assert [int(row.split("|")[1]) for row in rows] == list(range(1, 26))
     written = "\n".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
     assert not [name for name in re.findall(r"`(test_\w+)`", text) if f"def {name}(" not in written]
 

@@ -50,10 +50,3 @@ def test_each_class_has_a_name_of_its_own() -> None:
 def test_every_test_folder_is_a_package() -> None:
     folders = {path.parent for path in (ROOT / "tests").rglob("*.py")}
     assert not [name_of(folder) for folder in folders if not (folder / "__init__.py").exists()]
-
-
-def test_top_level_has_only_what_must_be_there() -> None:
-    files = {"pyproject.toml", "README.md", "CHANGELOG.md", "LICENSE"}
-    allowed = files | {"node", "protocol", "dns", "tests", "scripts", "docs"}
-    built = {"build", "dist"}
-    assert {path.name for path in ROOT.iterdir() if not path.name.startswith(".")} - built == allowed

@@ -16,7 +16,7 @@ from trio._core import _run as trio_run
 from trio._core._run import SystemClock
 
 TESTS = Path(__file__).parent
-FOLDERS = {"clients": 2, "light": 2, "node/cli": 2, "node/peers": 2, "ui": 2, "e2e": 3, "live": 3}
+FOLDERS = {"clients": 2, "light": 2, "node/cli": 2, "node/peers": 2, "e2e": 3, "live": 3, "ui": 4}
 """The tiers of folders; all others are in tier 1."""
 CLOCKS = ("monotonic", "perf_counter", "process_time", "thread_time", "sleep")
 
@@ -27,8 +27,8 @@ def tier_of_file(path: Path) -> int:
 
 
 def tier_of(item: pytest.Item) -> int:
-    """Return the tier of a test's folder, or the highest one that it is marked with."""
-    return max([tier_of_file(item.path), *(int(mark.args[0]) for mark in item.iter_markers("tier"))])
+    """Return the highest tier that a test is marked with, or else that of its folder."""
+    return max((int(mark.args[0]) for mark in item.iter_markers("tier")), default=tier_of_file(item.path))
 
 
 def may_have(path: Path, tier: int) -> bool:
@@ -39,6 +39,11 @@ def may_have(path: Path, tier: int) -> bool:
 def variants(usual: Iterable[object], further: Iterable[object]) -> list[object]:
     """Return values of a parameter: the usual ones are in the tier of their test, the further ones in tier 4."""
     return [*usual, *(pytest.param(each, marks=pytest.mark.tier(4)) for each in further)]
+
+
+def seeds(count: int) -> list[object]:
+    """Return seeds from 0: the first is in the tier of its test, the others in tier 4."""
+    return variants([0], range(1, count))
 
 
 @contextmanager

@@ -20,7 +20,7 @@ def use_venv() -> None:
     sys.path.insert(0, str(ROOT))
     if Path(sys.prefix) == ROOT / ".venv":
         return
-    if subprocess.run(["bash", "-c", ". scripts/_venv"], check=False, cwd=ROOT, stdin=subprocess.DEVNULL).returncode:
+    if subprocess.run(["bash", "-euc", ". scripts/_venv"], check=False, cwd=ROOT, stdin=subprocess.DEVNULL).returncode:
         sys.exit("the venv with what Corral needs could not be made; see above")
     python = ROOT / ".venv" / "bin" / "python"
     os.execv(python, [str(python), *sys.argv])

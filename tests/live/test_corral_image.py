@@ -20,6 +20,8 @@ from tests.e2e.traces import traces
 from tests.e2e.traffic import check_traffic
 from tests.labs import own_lab
 
+pytestmark = pytest.mark.tier(4)
+
 HOSTS = ("h1", "h2")
 START = ("start", "--label", "zone=a", "--overlay", "wireguard")
 BOXES = {"h1": "shop_a_1", "h2": "shop_b_1"}
@@ -103,7 +105,6 @@ def test_keys_are_where_the_log_says_and_not_in_the_log(story: Story) -> None:
     assert "h2" in story.corral("h2", "host", "ls", "--url", "h1", "--access-key", access, "--secret-key", secret)
 
 
-@pytest.mark.tier(4)
 def test_command_line_reads_files_in_a_container_of_its_own(story: Story) -> None:
     story.sh("h1", "mkdir /run/site; echo 'web: {image: busybox}' >/run/site/docker-compose.yml")
     line = f'cd /run/site; docker run --rm -v /run/corral:/run/corral -v "$PWD:$PWD" -w "$PWD" {IMAGE}'
@@ -131,7 +132,6 @@ def test_containers_talk_by_name_while_the_nodes_are_gone_and_the_same_lines_bri
     assert {host: story.sh(host, running) for host in HOSTS} == before
 
 
-@pytest.mark.tier(4)
 def test_image_of_another_release_replaces_the_dns_server_without_a_lost_query(story: Story) -> None:
     lab, server = story.cluster.lab, "docker ps -a --filter label=io.corral.role=dns --format '{{.Names}} {{.Image}}'"
     edit = "sed -i '/^VERSION/s/=.*/= \\\"9.0\\\"/' /opt/corral/lib/*/site-packages/node/config.py"
@@ -168,7 +168,6 @@ def test_secrets_reach_containers_and_only_volumes_with_data_outlive_theirs(stor
     assert volumes["/full"] in story.sh("h1", "docker volume ls -q")
 
 
-@pytest.mark.tier(4)
 def test_a_volume_is_backed_up_live_and_restored(story: Story) -> None:
     story.corral("h1", "volume", "repository", "set", str(story.cluster.lab.log_path("h1").parent / "backups"))
     story.corral("h1", "exec", BOXES["h1"], "sh", "-c", "echo old >/data/file")
@@ -179,7 +178,6 @@ def test_a_volume_is_backed_up_live_and_restored(story: Story) -> None:
     assert story.sh("h1", f"docker exec r-{BOXES['h1']} sh -c 'cat /data/file; rm /data/file'") == "old"
 
 
-@pytest.mark.tier(4)
 def test_domains_stable_addresses_and_metadata_work(story: Story) -> None:
     check_traffic(story.cluster, "h2", partial(story.corral, "h1"))
 
@@ -195,13 +193,11 @@ def test_member_with_the_token_of_another_cluster_is_told_lines_that_it_can_run(
     assert docker_run_command(["leave", "--force"], Folders()) in said
 
 
-@pytest.mark.tier(4)
 def test_parts_whose_containers_are_killed_come_back(story: Story) -> None:
     story.sh("h2", "docker kill $(docker ps -q --filter name=corral-)")
     eventually(lambda: story.cluster.inside("h2", BOXES["h2"], "ping", "-c1", "-W1", "a"), "the boxes talk")
 
 
-@pytest.mark.tier(4)
 def test_host_is_back_after_a_power_failure(story: Story) -> None:
     story.cluster.lab.kill("h1")
     story.cluster.lab.start("h1")
@@ -234,7 +230,6 @@ def test_line_without_the_data_folder_makes_no_node_and_is_told_the_right_one(st
         story.sh("h2", "docker rm -f corral")
 
 
-@pytest.mark.tier(4)
 def test_node_of_the_image_hands_out_its_wheel(story: Story) -> None:
     token = story.corral("h1", "token", "create", "-q").strip()
     url = f"http://h1:8080/v1/scripts/{token}/{wheels.NAME}"
@@ -242,7 +237,6 @@ def test_node_of_the_image_hands_out_its_wheel(story: Story) -> None:
     assert "node/web/dist/index.html" in story.sh("h2", "python -m zipfile -l /run/got.whl")
 
 
-@pytest.mark.tier(4)
 def test_stopped_node_leaves_by_another_container(story: Story) -> None:
     story.sh("h1", "docker stop corral")
     story.sh("h1", docker_run_command(["leave", "--force", "--yes"], Folders()).replace(" -it ", " "))

@@ -13,6 +13,8 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import Lab
 from tests.labs import own_lab
 
+pytestmark = pytest.mark.tier(4)
+
 REGISTRY = "127.0.0.1:5000"
 CLASSIC, CONTAINERD = "h1", "h2"
 DOCKERFILE = 'FROM busybox:latest\nCOPY --chmod=444 page /page\nCMD ["pause"]\n'
@@ -163,7 +165,6 @@ class TestDebian13:
             assert CANNOT_CONFINE in site.only_on(CLASSIC, f"! {site.as_member()} node compose build 2>&1")
 
 
-@pytest.mark.tier(4)
 class TestMixedLab:
     @pytest.fixture(scope="class")
     @classmethod

@@ -1,6 +1,6 @@
 """Whole Raft groups in virtual time: safety after every event, progress once faults end, one seed one run.
 
-CORRAL_RAFT_SEEDS=0-5000 runs those seeds instead of the usual few.
+CORRAL_RAFT_SEEDS=0-5000 runs those seeds instead of the usual ones.
 """
 
 import os
@@ -15,11 +15,12 @@ from protocol.raft.vocabulary import Limits, Timing, bootstrap
 from protocol.raft.voters import HostView, plan_voters
 from tests.sim.raft_cluster import Cluster, node_id
 from tests.sim.raft_story import Story
+from tests.tiers import seeds, variants
 
 FIRST, _, LAST = os.environ.get("CORRAL_RAFT_SEEDS", "0-100").partition("-")
 
 
-@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST)))
+@pytest.mark.parametrize("seed", variants([int(FIRST)], range(int(FIRST) + 1, int(LAST))))
 def test_group_stays_safe_and_recovers_whatever_happens(seed: int) -> None:
     Story(seed).run()
 
@@ -63,14 +64,14 @@ def seconds_until_a_write(cluster: Cluster) -> float:
     return cluster.now - start
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(20))
 def test_group_writes_again_soon_after_the_links_to_its_leader_broke(seed: int) -> None:
     cluster = make_three_voters(seed)
     cluster.kill(node_id("a"), is_noticed=True)
     assert seconds_until_a_write(cluster) < 1.0
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(20))
 def test_voter_whose_disk_is_wiped_is_found_out_and_voting_again_only_after_it_was_a_learner(seed: int) -> None:
     cluster = make_three_voters(seed)
     b, c = node_id("b"), node_id("c")
@@ -110,7 +111,7 @@ def transfer(raft: Raft, now: float) -> None:
     raft.transfer(None, now)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(20))
 def test_group_writes_within_a_few_round_trips_of_a_transfer(seed: int) -> None:
     cluster = make_three_voters(seed)
     cluster.act_on(node_id("a"), lambda raft: transfer(raft, cluster.now))
@@ -118,7 +119,7 @@ def test_group_writes_within_a_few_round_trips_of_a_transfer(seed: int) -> None:
     assert cluster.leader() is not cluster.members[node_id("a")].raft
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(20))
 def test_group_writes_again_within_two_seconds_after_its_leader_fell_silent(seed: int) -> None:
     cluster = make_three_voters(seed)
     cluster.kill(node_id("a"), is_noticed=False)

@@ -1,6 +1,6 @@
 """Whole clusters in virtual time: safe whatever happens, as they should be once faults end; and the simulator itself.
 
-CORRAL_SIM_SEEDS=0-300 runs those seeds instead of the usual few; scripts/simulate does more.
+CORRAL_SIM_SEEDS=0-300 runs those seeds instead of the usual ones; scripts/simulate does more.
 """
 
 import os
@@ -47,7 +47,7 @@ from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
 from tests.sim.state_wishes import ELSEWHERE
 from tests.sim.workers import Crew
-from tests.tiers import variants
+from tests.tiers import seeds, variants
 
 FIRST, _, LAST = os.environ.get("CORRAL_SIM_SEEDS", "0-2").partition("-")
 ME = NodeId("a" * 32)
@@ -96,7 +96,7 @@ def short(seed: int, profile: str = "rough", scene: str = "cluster") -> Scenario
 
 
 @pytest.mark.parametrize("profile", PROFILES)
-@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST)))
+@pytest.mark.parametrize("seed", variants([int(FIRST)], range(int(FIRST) + 1, int(LAST))))
 def test_cluster_stays_safe_and_settles_whatever_happens(seed: int, profile: str) -> None:
     outcome = played(short(seed, profile))
     assert outcome.failure is None, outcome.scenario.command()
@@ -124,26 +124,27 @@ def test_cluster_with_relays_stays_safe_and_settles() -> None:
     assert story.cluster.raft_watch.relayed > 0
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 def test_large_group_stays_safe_and_its_tree_heals(seed: int) -> None:
     assert played(short(seed, scene="tree")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_gossip_never_believes_less_and_converges(seed: int) -> None:
     assert played(short(seed, scene="gossip")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_disk_gives_back_what_was_promised_or_refuses(seed: int) -> None:
     assert played(short(seed, scene="disk")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what(seed: int) -> None:
     assert played(short(seed, scene="state")).failure is None
 
 
+@pytest.mark.tier(4)
 def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
     elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
@@ -155,58 +156,58 @@ def test_each_command_takes_effect_in_some_scene() -> None:
     assert not missing, "see SUBSYSTEMS in tests/sim/subsystems_scene.py"
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", seeds(10))
 def test_service_keeps_its_promises_on_bad_days(seed: int) -> None:
     assert played(short(seed, scene="services")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6))
 def test_nobody_comes_in_who_should_not_and_all_others_can(seed: int) -> None:
     assert played(short(seed, scene="entry")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6))
 @pytest.mark.parametrize("scene", ["limits", "subsystems", "noise", "lies"])
 def test_anything_can_be_asked_for_and_said(scene: str, seed: int) -> None:
     assert played(short(seed, scene=scene)).failure is None
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_hosts_of_two_releases_work_together_until_all_are_upgraded(seed: int) -> None:
     assert played(short(seed, scene="releases")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(12))
 def test_cluster_upgrades_itself_one_host_at_a_time(seed: int) -> None:
     assert played(short(seed, scene="self-upgrade")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_volumes_move_without_losing_a_row(seed: int) -> None:
     assert played(short(seed, scene="moves")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_volume_has_one_home_and_one_server_whatever_operations_coincide(seed: int) -> None:
     assert played(short(seed, scene="claims")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", seeds(30))
 def test_twins_on_two_hosts_never_overlap_however_late_a_start_is_reported(seed: int) -> None:
     assert played(short(seed, scene="twins")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 def test_scheduled_job_runs_once_for_each_due_time_whoever_leads(seed: int) -> None:
     assert played(short(seed, scene="schedules")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_copied_host_is_one_host(seed: int) -> None:
     assert played(short(seed, scene="copies")).failure is None
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_hosts_that_are_left_become_one_group_whenever_the_old_majority_returns(seed: int) -> None:
     assert played(short(seed, scene="recovery")).failure is None
 
@@ -274,8 +275,8 @@ QUICK = {
 @pytest.mark.tier(2)
 @pytest.mark.parametrize("name", variants([*QUICK][:1], [*QUICK][1:]))
 def test_planted_bug_is_found(name: str) -> None:
-    seeds = [*range(QUICK[name], 100), *range(QUICK[name])]
-    catch = planted.look_for(bugs.by_name(name), seeds, ("group", "gossip", "disk", "state", "entry", "releases"))
+    order = [*range(QUICK[name], 100), *range(QUICK[name])]
+    catch = planted.look_for(bugs.by_name(name), order, ("group", "gossip", "disk", "state", "entry", "releases"))
     assert catch.scene is not None, str(catch)
 
 
@@ -343,7 +344,7 @@ async def written(folder: Path, seed: int) -> StoreDisk:
     return disk
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 async def test_disk_gives_back_what_was_promised_after_a_write_was_torn(tmp_path: Path, seed: int) -> None:
     disk = await written(tmp_path, seed)
     disk._interrupt(lambda: disk._opened().write(append(30), Index(29)), lambda shadow: shadow.write(append(30)))
@@ -354,7 +355,7 @@ async def test_disk_gives_back_what_was_promised_after_a_write_was_torn(tmp_path
     assert saved == disk.shadow.saved
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 async def test_disk_refuses_or_gives_back_what_was_promised_after_bits_flipped(tmp_path: Path, seed: int) -> None:
     disk = await written(tmp_path, seed)
     disk.crash()

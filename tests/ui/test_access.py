@@ -77,6 +77,7 @@ def expect_no_changes_offered(page: Page) -> None:
         expect(page.get_by_role(role, name=re.compile("^Add"))).to_have_count(0)
 
 
+@pytest.mark.tier(2)
 def test_first_visit_warns_until_access_control_is_on(page: Page, open_node: LightNode) -> None:
     node, context = open_node, page.context
     page.goto(address_of(node))
@@ -93,6 +94,7 @@ def test_first_visit_warns_until_access_control_is_on(page: Page, open_node: Lig
     assert PASSWORD not in page.content()
 
 
+@pytest.mark.tier(2)
 def test_what_another_port_is_sent_does_not_open_the_api(page: Page, node: LightNode) -> None:
     page.goto(address_of(node))
     log_in(page)
@@ -133,6 +135,7 @@ def test_wrong_passwords_have_to_wait(page: Page, node: LightNode) -> None:
     expect(page.get_by_role("heading", name="Overview", exact=True)).to_be_visible()
 
 
+@pytest.mark.tier(2)
 def test_form_survives_that_the_session_ends(page: Page, admin: Admin) -> None:
     admin.open(page)
     page.get_by_role("link", name="Add service").click()
@@ -181,6 +184,7 @@ def test_accounts_are_added_and_locked(page: Page, admin: Admin) -> None:
         expect(bob.get_by_text(state, exact=True)).to_be_visible()
 
 
+@pytest.mark.tier(2)
 def test_member_who_may_only_read_is_offered_no_changes(page: Page, admin: Admin) -> None:
     admin.add_user("carol")
     admin.open(page, "/settings/env")
@@ -276,6 +280,7 @@ def test_tabs_keep_their_environments(page: Page, context: BrowserContext, admin
         expect(tab.get_by_role("button", name="Environment:")).to_contain_text(name)
 
 
+@pytest.mark.tier(2)
 def test_secret_of_a_key_is_shown_once(page: Page, admin: Admin, node: LightNode) -> None:
     admin.open(page, "/env/1a5/infra/hosts")
     page.get_by_role("link", name="API", exact=True).click()

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -54,6 +55,7 @@ def test_dns_provider_is_added_and_deleted(page: Page, cluster: LightCluster) ->
     expect(section).not_to_contain_text("example.com")
 
 
+@pytest.mark.tier(2)
 def test_secret_is_typed_replaced_by_a_binary_file_and_deleted(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     page.goto(address_of(node, "/env/1a5/infra/secrets"))
@@ -114,6 +116,7 @@ def test_setting_is_changed_and_gets_its_default_back(page: Page, cluster: Light
     expect(setting.get_by_role("textbox")).to_have_value("")
 
 
+@pytest.mark.tier(2)
 def test_audit_log_shows_who_did_what(page: Page, cluster: LightCluster) -> None:
     made = cluster.nodes[1].ask("POST", "/v1/projects/1a5/environments", {"name": "traced"}).body
     cluster.nodes[1].ask("DELETE", f"/v1/projects/1a5/environments/{made['id']}")

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -35,6 +36,7 @@ def test_dead_host_is_told_of_by_its_own_page_and_by_others_until_it_returns(pag
     expect(page.get_by_role("link", name="old")).to_have_count(0)
 
 
+@pytest.mark.tier(2)
 def test_page_of_another_site_changes_nothing_and_shows_nothing(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     target = address_of(node)
@@ -60,6 +62,7 @@ def test_times_are_right_although_the_browsers_clock_is_off(page: Page, cluster:
     expect(page.locator("time").first).to_contain_text(re.compile(r"now|sec\.? ago"))
 
 
+@pytest.mark.tier(2)
 def test_change_whose_answer_is_lost_may_have_happened(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], f"{STACKS}/add"))
     page.route("**/environments", lambda route: route.abort())

@@ -170,6 +170,7 @@ def test_only_a_ticket_turns_a_draft_on_and_only_once(
     assert visitor.user is None
 
 
+@pytest.mark.tier(2)
 def test_a_callback_logs_in_only_the_browser_that_began(
     hosts: list[LightNode], github: tuple[GitHubStandIn, str]
 ) -> None:

@@ -98,6 +98,7 @@ def launch(page: Page) -> str:
     return password
 
 
+@pytest.mark.tier(2)
 def test_template_is_launched_upgraded_and_rolled_back(page: Page, admin: Admin, tmp_path: Path) -> None:
     repository = GitRepository(tmp_path)
     repository.commit(wiki(0, "1.0"))

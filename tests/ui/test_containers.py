@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -11,6 +12,7 @@ CONTAINERS = "/v1/projects/1a5/containers"
 PAGE = "/env/1a5/infra/containers"
 
 
+@pytest.mark.tier(2)
 def test_list_tells_power_over_hosts_and_stops_a_container(page: Page, cluster: LightCluster) -> None:
     cluster.nodes[0].ask("POST", CONTAINERS, {"name": "quiet", "imageUuid": "docker:redis:7"})
     cluster.nodes[0].ask("POST", CONTAINERS, {"name": "monitor", "imageUuid": "docker:exporter", "pidMode": "host"})

@@ -146,6 +146,7 @@ def test_page_can_be_used_by_everybody(
     assert not faults
 
 
+@pytest.mark.tier(2)
 def test_scripts_are_small() -> None:
     sizes = {path.name.removesuffix(".gz"): path.stat().st_size for path in (WEB / "dist").glob("*.js.gz")}
     main = next(name for name in sizes if name in (WEB / "dist" / "index.html").read_text())

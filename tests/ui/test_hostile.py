@@ -46,6 +46,7 @@ def test_buttons_return_when_the_rights_could_not_be_read_at_first(page: Page, c
     expect(page.get_by_role("link", name="Add service")).to_be_visible()
 
 
+@pytest.mark.tier(2)
 def test_hostile_texts_stay_text_and_within_a_narrow_page(page: Page, cluster: LightCluster) -> None:
     node, markup = cluster.nodes[0], "<img src=x onerror=alert(1)>"
     text = f"javascript:alert(1)//{markup}\u202e".ljust(255, "W")

@@ -5,6 +5,7 @@ import shlex
 import time
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from node.capabilities.monitoring.plan.usage_history import LENGTHS, STEPS, UsageReading, used_between
@@ -26,6 +27,7 @@ def run_service(node: LightNode, name: str, scale: int, **fields: object) -> Non
     assert node.ask("POST", "/v1/projects/1a5/services", wanted).status == 201
 
 
+@pytest.mark.tier(2)
 def test_host_is_drained_and_taken_back_while_one_looks_on(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     run_service(node, "shop", 2)
@@ -158,6 +160,7 @@ def test_unused_volume_of_another_host_is_named_and_deleted(page: Page, cluster:
     expect(row).to_have_count(0)
 
 
+@pytest.mark.tier(2)
 def test_deleting_a_host_names_its_data_and_waits_for_its_name(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     wanted = {"name": "pg", "imageUuid": "docker:redis", "dataVolumes": ["tables:/data"], "requestedHostId": "1h2"}

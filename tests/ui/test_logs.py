@@ -1,5 +1,6 @@
 """Logs in the browser: long ones, those of several containers, and hostile ones."""
 
+import pytest
 from playwright.sync_api import Locator, Page, WebSocketRoute, expect
 
 from scripts.lightlib.cluster import LightCluster, run_node
@@ -74,6 +75,7 @@ def test_long_log_is_followed_searched_and_taken_along(page: Page, cluster: Ligh
     assert lines[-1] == "oops"
 
 
+@pytest.mark.tier(2)
 def test_log_goes_on_after_a_break_without_doubles(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     stack = node.ask("POST", f"{PROJECT}/environments", {"name": "choir"}).body

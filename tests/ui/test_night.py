@@ -1,13 +1,10 @@
 """A tab that is left open over night: a million changes pass through its pages, and it does not grow."""
 
-import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.benchlib.pages import Many, ManyRows, memory_of
 from scripts.lightlib.cluster import LightCluster
 from tests.ui.conftest import address_of, drop_timers
-
-pytestmark = pytest.mark.tier(4)
 
 FRAMES, WARM_UP = 1_000_000, 100_000
 KEEP_SOCKET = """{

@@ -63,6 +63,7 @@ def test_problem_is_shown_for_as_long_as_it_lasts(page: Page, three: LightCluste
     expect(strip).to_have_count(0)
 
 
+@pytest.mark.tier(2)
 def test_first_visit_leads_to_the_first_steps_and_then_to_totals(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0]))
     expect(page).to_have_url(re.compile(f"{OVERVIEW}$"))

@@ -97,6 +97,7 @@ def test_page_behind_another_answer_gets_neither_our_origin_nor_the_session(
     assert (seen == ["theirs", node.url], SESSION.encode() in node.engine.heard) == (False, False)
 
 
+@pytest.mark.tier(2)
 def test_page_is_shown_without_an_origin(page: Page, node: Node) -> None:
     node.engine.answer = lambda request: PAGE
     page.goto(node.link())

@@ -5,6 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster, LightNode, run_node
@@ -103,6 +104,7 @@ def test_volume_moves_after_its_plan_and_replaces_a_copy_only_by_name(page: Page
     expect(page.get_by_role("row", name="Move of wares").filter(has_text="done")).to_have_count(2)
 
 
+@pytest.mark.tier(2)
 def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
     page: Page, cluster: LightCluster, tmp_path: Path
 ) -> None:

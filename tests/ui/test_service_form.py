@@ -4,6 +4,7 @@ import re
 import shlex
 from typing import Any
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from node.assembly.adapters import TIMING
@@ -45,6 +46,7 @@ def service_named(cluster: LightCluster, name: str) -> dict[str, Any]:
     return rows[0] if rows else {}
 
 
+@pytest.mark.tier(2)
 def test_service_is_added_by_keyboard_in_the_default_stack(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
     page.get_by_label("Image").focus()
@@ -61,6 +63,7 @@ def test_service_is_added_by_keyboard_in_the_default_stack(page: Page, cluster: 
     assert made["launchConfig"]["ports"] == ["10086:80"]
 
 
+@pytest.mark.tier(2)
 def test_upgrade_shows_one_difference_and_keeps_what_the_form_does_not_show(page: Page, cluster: LightCluster) -> None:
     service = add_service(cluster, "odd", ODD, {"name": "data", **ODD, "ports": []})
     before = service_named(cluster, "odd")

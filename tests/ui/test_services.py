@@ -105,6 +105,7 @@ def test_scale_is_typed_and_follows_what_others_change_within_a_second(page: Pag
         expect(rows_of(page)).to_have_count(count)
 
 
+@pytest.mark.tier(2)
 def test_upgrade_keeps_old_containers_until_it_is_finished(page: Page, shop: Shop) -> None:
     service = shop.add_service("web", scale=2)
     page.goto(shop.page_of(service))
@@ -260,6 +261,7 @@ def test_link_without_a_name_goes_alone(page: Page, shop: Shop) -> None:
     expect(links).to_contain_text("mysql")
 
 
+@pytest.mark.tier(2)
 def test_service_is_deleted_with_its_containers(page: Page, shop: Shop) -> None:
     service = shop.add_service("web", scale=2)
     page.goto(shop.page_of(service))

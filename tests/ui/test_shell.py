@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Dialog, Page, Route, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -12,6 +13,7 @@ PROMPT = r"[^$]*\$\s*$"
 """The shell waits for the next line."""
 
 
+@pytest.mark.tier(2)
 def test_shell_takes_all_keys_and_tells_how_it_ended(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     made = node.ask("POST", CONTAINERS, {"name": "box", "imageUuid": "docker:busybox"}).body

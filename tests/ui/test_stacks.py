@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
@@ -36,6 +37,7 @@ def test_stack_is_added_and_deleted_by_hand(page: Page, cluster: LightCluster) -
 COMPOSE = "services:\n  web:\n    image: nginx:$TAG\n    build: .\n"
 
 
+@pytest.mark.tier(2)
 def test_stack_is_added_from_files_once_their_error_is_corrected(page: Page, cluster: LightCluster) -> None:
     node = cluster.nodes[0]
     page.goto(address_of(node, "/env/1a5/apps/stacks/add"))
@@ -93,6 +95,7 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     expect(page.get_by_text("Stack not found")).to_be_visible()
 
 
+@pytest.mark.tier(2)
 def test_upgrade_that_leaves_data_behind_names_it_and_asks(page: Page, cluster: LightCluster) -> None:
     node, text = cluster.nodes[0], "db: {image: nginx, volumes: ['${DATA}:/pg']}"
     wish = {"name": "vault", "dockerCompose": text, "environment": {"DATA": "pg"}}

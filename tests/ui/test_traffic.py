@@ -3,6 +3,7 @@
 import re
 from typing import Any
 
+import pytest
 from playwright.sync_api import Page, WebSocketRoute, expect
 
 from scripts.lightlib.cluster import LightCluster, eventually
@@ -32,6 +33,7 @@ def choose(page: Page, menu: str, item: str) -> None:
     page.get_by_role("menuitem", name=item).click()
 
 
+@pytest.mark.tier(2)
 def test_balancer_is_added_cloned_and_drawn(page: Page, cluster: LightCluster) -> None:
     node, shop, pair = cluster.nodes[0], add_service(cluster, "shop", NGINX), certificate("shop.test")
     stored = node.ask("POST", f"{PROJECT}/certificates", {"name": "site", "cert": pair.cert, "key": pair.key}).body
@@ -188,6 +190,7 @@ def test_service_gets_a_domain_and_a_stable_address(page: Page, cluster: LightCl
     expect(page.get_by_role("link", name="Edit rules")).to_have_count(0)
 
 
+@pytest.mark.tier(2)
 def test_domain_gets_options_and_keeps_its_users(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
     page.get_by_label("Image").fill("nginx:1.8")
