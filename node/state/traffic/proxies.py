@@ -18,6 +18,11 @@ PROTOCOL_PREFIX = "proxy-protocol:"
 """Marks an entry of the setting whose connections begin with the PROXY protocol."""
 MAX_HOPS = 4
 """Maximum number of entries of X-Forwarded-For that are read, from the right."""
+_PRIVATE_RANGES = (
+    "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16",
+    "::1/128", "fc00::/7", "fe80::/10",
+)  # fmt: skip
+"""The ranges that the internet does not route. Python's `is_private` also has those for documentation."""
 
 
 class TrustedProxies(NamedTuple):
@@ -25,6 +30,15 @@ class TrustedProxies(NamedTuple):
 
     by_header: tuple[IPv4Network | IPv6Network, ...] = ()
     by_protocol: tuple[IPv4Network | IPv6Network, ...] = ()
+
+    @property
+    def private(self) -> tuple[IPv4Network | IPv6Network, ...]:
+        """The ranges of `by_header` whose proxies may name another proxy as their client.
+
+        Strangers can send from a public range, as Cloudflare's Workers do, so such a proxy always names the visitor.
+        """
+        ranges = [parse_network(each) for each in _PRIVATE_RANGES]
+        return tuple(each for each in self.by_header if any(each[0] in one and each[-1] in one for one in ranges))
 
 
 @lru_cache(maxsize=4)
@@ -54,9 +68,11 @@ def gateway_addresses(state: State) -> set[str]:
 def visitor_address(state: State, peer: str, forwarded_for: Iterable[str]) -> str:
     """Return the rightmost address that is no trusted proxy, among the lines of X-Forwarded-For followed by `peer`.
 
-    The search ends before an entry that is no address, since the visitor may have written what precedes it.
+    The search ends before an entry that is no address, since the visitor may have written what precedes it. It
+    also ends with an entry that a proxy in a public range has written.
     """
-    visitor, trusted = peer, trusted_proxies(state).by_header
+    proxies = trusted_proxies(state)
+    visitor, trusted = peer, proxies.by_header
     with suppress(ValueError):
         for entry in reversed(",".join(forwarded_for).split(",")[-MAX_HOPS:]) if trusted else ():
             address = ip_address(visitor)
@@ -64,4 +80,6 @@ def visitor_address(state: State, peer: str, forwarded_for: Iterable[str]) -> st
                 break
             # Azure's gateways append the port.
             visitor = str(ip_address((entry.partition(":")[0] if entry.count(":") == 1 else entry).strip()))
+            if not any(address in each for each in proxies.private):
+                break
     return visitor

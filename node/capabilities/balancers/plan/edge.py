@@ -86,8 +86,11 @@ def render_visitor(layout: BalancerLayout, add_list: ListWriter) -> Iterator[str
         yield f"    tcp-request connection expect-proxy layer4 if {is_trusted('src', layout.protocol_proxies)}"
     if layout.header_proxies:
         yield f"    http-request set-var(txn.scheme) req.hdr(x-forwarded-proto,-1),lower if {is_trusted('src')}"
-        for hop in range(1, MAX_HOPS + 1):
-            condition = is_trusted("src" if hop == 1 else f"var(txn.hop{hop - 1})")
+        chain = ["src", *(f"var(txn.hop{hop})" for hop in range(1, MAX_HOPS))]
+        for hop, proxy in enumerate(chain if layout.private_proxies else chain[:1], 1):
+            condition = is_trusted(proxy)
+            if hop > 1:
+                condition += f" {{ {chain[hop - 2]} -m ip -f {add_list(layout.private_proxies)} }}"
             entry = f"req.hdr_ip(x-forwarded-for,-{hop})"
             yield f"    http-request set-var(txn.visitor) {entry},set-var(txn.hop{hop}) if {condition}"
         yield "    http-request set-src var(txn.visitor)"

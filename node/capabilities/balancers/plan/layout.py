@@ -103,6 +103,8 @@ class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the listeners also accept IPv6 connections."""
     header_proxies: tuple[str, ...] = ()
     """The address ranges whose X-Forwarded-For and X-Forwarded-Proto count."""
+    private_proxies: tuple[str, ...] = ()
+    """Those of `header_proxies` that may name another proxy as their client."""
     protocol_proxies: tuple[str, ...] = ()
     """The address ranges whose connections begin with the PROXY protocol."""
     gateways: tuple[str, ...] = ()
@@ -141,6 +143,7 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
         is_built_in=config.is_built_in,
         thumbprint=challenge_thumbprint(state, service.environment_id) if config.is_built_in else "",
         header_proxies=tuple(map(str, proxies.by_header)),
+        private_proxies=tuple(map(str, proxies.private)),
         protocol_proxies=tuple(map(str, proxies.by_protocol)),
         gateways=tuple(sorted(gateway_addresses(state))) if needs_gateways else (),
     )
