@@ -72,15 +72,17 @@ class AmbiguousName(CliError):
 def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") -> NamedRow:
     """Return the candidate that matches `text`: by exact id, else by exact name, else by a unique prefix.
 
-    A row that is being removed loses to another of the same name. Raises NameNotFound or AmbiguousName.
+    A row that is being removed loses to another of the same name. An environment has no prefixes, since somebody else
+    may have created the one that fits. Raises NameNotFound or AmbiguousName.
 
     For the error message, `noun` is the resource type, and `where` is a suffix such as " in environment dev".
     """
     named = [each for each in candidates if text in each.names]
+    prefixed = [each for each in candidates if any(name.startswith(text) for name in (each.id, *each.names))]
     steps = (
         [each for each in candidates if each.id == text],
         [each for each in named if each.row.get("state") not in REMOVAL_STATES] or named,
-        [each for each in candidates if each.id.startswith(text) or any(n.startswith(text) for n in each.names)],
+        [] if noun == "environment" else prefixed,
     )
     for found in steps if text else ():
         if len(found) == 1:

@@ -179,6 +179,9 @@ def _create(call: Call, data: Input) -> Creation:
 
 def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | Deferred:
     choice, description = read_orchestration(data, row.orchestration), text_or_keep(data, "description")
+    if data.get("name") not in (None, row.name) and call.caller.kind != "admin":
+        # Administrators choose an environment by its name, for what they deploy and for the hosts that they add.
+        raise ApiError("Forbidden", "only administrators rename an environment: ask one", field="name")
     shown = _values(call, row)
     release = {name: data.get(name) for name in ("kubernetesVersion", "kubernetesImagePrefix")}
     for name, value in {"orchestration": choice, **release}.items():

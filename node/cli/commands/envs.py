@@ -105,7 +105,7 @@ def inspect(session: ApiSession, environment_name: str) -> None:
 @connection_options()
 @pass_session
 def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
-    """Give an environment another name."""
+    """Give an environment another name; for administrators."""
     found = _find(session, environment_name)
     changed = session.client.put(f"/v1/projects/{found.id}", {"name": new_name})
     session.printer.one(changed, f"{found.id}  {new_name}")

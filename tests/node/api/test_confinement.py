@@ -317,3 +317,11 @@ async def test_nobody_publishes_where_dns_and_metadata_listen(site: Site, port: 
         assert (answer.status, "metadata" in answer.body.get("detail", "")) == (422, True), body
     site.world.replica.restore(replace(site.start, feature_level=4))
     assert (await site.ask("POST", "containers", config)).status == 201
+
+
+async def test_only_administrators_rename_an_environment(site):
+    name = site.world.replica.state.environments[5].name
+    refused = await site.ask("PUT", INSIDE, {"name": "prod"})
+    assert (refused.status, refused.body.get("fieldName")) == (403, "name")
+    assert (await site.ask("PUT", INSIDE, {"name": name, "description": "sent back"})).status == 200
+    assert (await site.world.root.put(INSIDE, {"name": "prod"})).body["name"] == "prod"

@@ -389,3 +389,11 @@ def test_setting_with_a_mistyped_name_is_warned_of(typed: Typed) -> None:
     assert "did you mean backup.every?" in typed("setting", "set", "backup.evry", "6h").err
     assert typed("setting", "set", "backup.evry", "--default").code == 0
     assert typed("setting", "set", "backup.every", "6h").err == ""
+
+
+def test_environment_is_never_chosen_by_a_prefix(typed):
+    assert typed("env", "create", "prod-of-eve").code == 0
+    for words in (("stack", "create", "shop", "--env", "prod"), ("env", "update", "prod", "--description", "a")):
+        refused = typed(*words)
+        assert (refused.code, "no environment 'prod'" in refused.err) == (1, True)
+    assert typed("stack", "create", "shop", "--env", "prod-of-eve").code == 0

@@ -184,8 +184,10 @@ function Naming({ project, onSaved }: { project: Project; onSaved: () => Promise
   const mayChange = "update" in project.actions;
   return (
     <form class="card stack" onSubmit={submit}>
-      <fieldset class="stack" disabled={!mayChange}>
+      <fieldset class="stack" disabled={!mayChange || !isAdmin()}>
         <TextField label={common.name} name="name" error={error} value={name} onChange={setName} isRequired />
+      </fieldset>
+      <fieldset class="stack" disabled={!mayChange}>
         <TextField label={common.description} value={description} onChange={setDescription} />
         <OrchestrationChoice value={orchestration} onChange={setOrchestration} />
       </fieldset>
