@@ -230,3 +230,22 @@ def test_scheduled_job_is_added_run_and_rescheduled(page: Page, cluster: LightCl
     expect(page.get_by_text("0 4 29 2 *")).to_be_visible()
     runs.get_by_role("link", name="Logs").click()
     expect(page.get_by_text("oops")).to_be_visible()
+
+
+def test_what_is_typed_key_by_key_is_what_is_sent(page, cluster):
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
+    page.get_by_label("Image").press_sequentially("busybox")
+    page.get_by_role("button", name="Command", exact=True).click()
+    command, create = page.get_by_role("textbox", name="Command", exact=True), page.get_by_role("button", name="Create")
+    command.press_sequentially('sh -c "echo')
+    expect(page.get_by_text("Close the quote in the command")).to_be_visible()
+    expect(create).to_be_disabled()
+    command.press_sequentially(' done"')
+    page.get_by_label("Entrypoint").press_sequentially(r"env 'A=b c' d\ e")
+    page.get_by_label("User", exact=True).press_sequentially("nobody")
+    page.get_by_role("group", name="Ports").get_by_role("textbox").first.press_sequentially("5353:53/udp")
+    create.click()
+    expect(page.get_by_role("heading", name="busybox")).to_be_visible()
+    sent = service_named(cluster, "busybox")["launchConfig"]
+    assert (sent["command"], sent["entryPoint"]) == (["sh", "-c", "echo done"], ["env", "A=b c", "d e"])
+    assert (sent["user"], sent["ports"]) == ("nobody", ["5353:53/udp"])

@@ -49,7 +49,7 @@ const list = (name: string) =>
 const words = (name: string) =>
   field<string>(
     name,
-    (raw) => joinWords((raw as string[]) ?? []),
+    (raw) => (typeof raw === "string" ? raw : joinWords((raw as string[]) ?? [])),
     (value) => splitWords(value) ?? value,
   );
 const number = (name: string, unit = 1) =>

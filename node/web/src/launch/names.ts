@@ -29,9 +29,9 @@ export interface Port {
   readonly protocol: string;
 }
 
-/** Read `10086:80/tcp`, also while it is being typed. */
+/** Read `10086:80/tcp`, also while it is being typed: until a protocol is complete, it stays in `container`. */
 export function splitPort(text: string): Port {
-  const [, host = "", container = "", protocol = ""] = /^(?:(.*):)?([^:/]*)(?:\/(.*))?$/.exec(text) ?? [];
+  const [, host = "", container = "", protocol = ""] = /^(?:(.*):)?([^:]*?)(?:\/(tcp|udp))?$/i.exec(text) ?? [];
   return { host, container, protocol };
 }
 

@@ -5,6 +5,7 @@ export const words = speak(
   {
     image: "Image",
     needsImage: "Enter an image",
+    needsQuote: "Close the quote in the command or the entrypoint",
     needsPort: "Each port mapping needs a container port",
     noPort: (text: string) => `${text} is not a port: use 1 to 65535`,
     portPublic: "Host port",
@@ -93,6 +94,7 @@ export const words = speak(
   {
     image: "镜像",
     needsImage: "需要填写镜像",
+    needsQuote: "命令或入口点中的引号需要闭合",
     needsPort: "每行端口需要填写一个容器端口",
     noPort: (text: string) => `${text} 不是有效的端口：请填写 1 到 65535`,
     portPublic: "主机端口",
