@@ -157,6 +157,8 @@ class MetadataTree:
     protocol: str = "latest"
     metadata_of: Callable[[Service], Mapping[str, Any]] = attrgetter("metadata")
     """Returns a service's user-defined `metadata`; the server overrides this to fill in secrets."""
+    only_stack_id: int | None = None
+    """The isolated stack of the client, which sees no labels and no `metadata` of others; None for other clients."""
 
     def root(self, asker: Container, version: str, token_of: Callable[[Service], str]) -> Fields:
         """Return the whole tree as the container `asker` sees it.
@@ -184,7 +186,7 @@ class MetadataTree:
             return [self.service(part) for part in _parts_of(row)], row.version_stamp
         if isinstance(row, Container):
             return (self.container(row), _liveliness(row)) if _is_member(row, self.inventory.state) else None
-        return self.host(row) if isinstance(row, Host) else self.stack(row)
+        return self.host(row) if isinstance(row, Host) else (self.stack(row), row.is_isolated)
 
     def container(self, row: Container) -> Fields:
         state = self.inventory.state
@@ -199,7 +201,7 @@ class MetadataTree:
             "host_uuid": host and host.uuid,
             "hostname": hostname_of(row),
             "ips": [address] if address else [],
-            "labels": _without_hash({**row.launch.labels, **render_labels(row, state)}),
+            "labels": self._visible(row, {**row.launch.labels, **render_labels(row, state)}),
             "name": row.name,
             "network_from_container_uuid": owner and owner.uuid,
             "ports": [f"{one.bind or outside}:{one.public}:{one.private}/{one.protocol}" for one in row.ports],
@@ -224,9 +226,9 @@ class MetadataTree:
             "fqdn": None,
             "hostname": (row.external and row.external.hostname) or None,
             "kind": row.kind,
-            "labels": _without_hash(launch.labels),
+            "labels": self._visible(row, launch.labels),
             "links": {f"{state.stacks[to.stack_id].name}/{to.name}": name or to.name for to, name in linked if to},
-            "metadata": _without_hash(self.metadata_of(row)),
+            "metadata": self._visible(row, self.metadata_of(row)),
             "name": part.name,
             "ports": list(launch.ports),
             "primary_service_name": row.name,
@@ -258,16 +260,18 @@ class MetadataTree:
             "uuid": row.uuid,
         }
 
+    def _visible(self, row: Service | Container, values: Mapping[str, Any]) -> Fields:
+        """Return what the client may see of a row's labels or metadata."""
+        if self.only_stack_id not in (None, row.stack_id):
+            return {}
+        return {key: value for key, value in values.items() if key != HASH_LABEL}
+
     def _members(self, rows: Sequence[Any], render: Callable[[Any], Fields]) -> LazyRows:
         return LazyRows(rows, _name_of if self.protocol == VERSIONS[0] else render)
 
 
 def _name_of(row: Any) -> str:
     return str(row.name)
-
-
-def _without_hash(values: Mapping[str, Any]) -> Fields:
-    return {key: value for key, value in values.items() if key != HASH_LABEL}
 
 
 def walk(value: Any, path: Iterable[str]) -> Any:

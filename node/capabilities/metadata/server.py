@@ -224,7 +224,9 @@ class MetadataServer:
             raise ApiError("Not Found", f"Invalid version: use one of {', '.join(VERSIONS)}")
         if path[1:] == ["version"]:
             return self._version
-        tree = MetadataTree(self._inventory, path[0], partial(self._metadata_for, row))
+        stack = self._inventory.state.stacks.get(row.stack_id or 0)
+        only_stack_id = stack.id if stack and stack.is_isolated else None
+        tree = MetadataTree(self._inventory, path[0], partial(self._metadata_for, row), only_stack_id)
         root = tree.root(row, self._version, lambda service: derive_secret(self._key(), "token", service.uuid))
         return metadata.walk(root, path[1:])
 

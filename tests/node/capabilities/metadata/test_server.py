@@ -311,3 +311,17 @@ async def test_key_ends_with_its_container_also_in_open_websockets(
         == reauthenticate(caller, ended, 0).kind
         == "anonymous"
     )
+
+
+async def test_isolated_stack_sees_no_labels_and_no_metadata_of_others(autojump_clock):
+    state = shop()
+    stacks = {**state.stacks, 2: replace(state.stacks[1], id=2, uuid="bank", name="bank")}
+    services = {**state.services, 2: replace(state.services[2], stack_id=2, launch=launch(labels={"own": "1"}))}
+    containers = {**state.containers, 2: replace(state.containers[2], stack_id=2)}
+    async with serving(replace(state, stacks=stacks, services=services, containers=containers)) as host:
+        for is_isolated in (False, True):
+            host.replica.apply(UpdateStack(id=2, is_isolated=is_isolated))
+            tree = str(await host.json(DB, "/latest"))
+            assert ("'a b'" in tree, "'deep'" in tree) == (not is_isolated, not is_isolated)
+            assert ("'own'" in tree, WEB in tree) == (True, True)
+        assert await host.text(WEB, "/latest/services/s2/labels/own") == "1"
