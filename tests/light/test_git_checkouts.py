@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Mapping
@@ -14,6 +15,7 @@ import pytest
 from node.capabilities.git_deploys.job import DeployJob
 from scripts.lightlib.cluster import LightCluster
 from tests.light.test_backups import do
+from tests.tiers import variants
 
 PROGRAM = """
 import sys, msgspec, pathlib
@@ -118,3 +120,28 @@ def test_input_that_never_ends_is_refused(
     files: Mapping[str, str | Path], said: str, job: DeployJob, tmp_path: Path
 ) -> None:
     assert said in deploy(tmp_path, job, files)[1]
+
+
+PROBES = {
+    "env_file": lambda path: web(env_file=path),
+    "optional env_file": lambda path: web(env_file=[{"path": path, "required": False}]),
+    "mount": lambda path: web(volumes=[f"{path}:/a:ro"]),
+    "link": lambda path: {**web(), ".env": Path(path)},
+    "way back in": lambda path: {
+        "compose.yaml": Path(path, "../checkout/a"),
+        "a": web()["compose.yaml"],
+    },
+}
+"""The files of checkouts that name a path outside."""
+
+
+@pytest.mark.parametrize("name", variants(["link"], ["env_file", "optional env_file", "mount", "way back in"]))
+def test_refusal_does_not_tell_which_files_the_host_has(name, job, tmp_path):
+    folder, told = tmp_path / "same", []
+    for make in (Path.mkdir if name == "way back in" else Path.touch, Path.exists):
+        folder.mkdir()
+        make(folder / "probed")
+        told.append(deploy(folder, job, PROBES[name]("../probed")))
+        shutil.rmtree(folder)
+    assert told[0] == told[1]
+    assert "leads outside the repository" in told[0][1]

@@ -30,6 +30,7 @@ from node.plan.internal_networks import admin_only_networks
 from node.ports import Replica, Unavailable
 from node.runtime.processes import open_program
 from node.runtime.wakeup import Wakeup
+from node.state.confinement import is_accepted
 from node.state.tables.git_sources import MAX_LOG_CHARS, ssh_host
 from node.state.tables.releases import latest_number
 from protocol.errors import AuthenticityError
@@ -164,6 +165,8 @@ class GitDeployer:
         issuer = authenticate_issuer(source.issuer, state, self.now_ms())
         if effective_role(issuer, state, source.scope) not in ("owner", "member"):
             return "whoever set up the source may no longer deploy: take it over with `node stack git set STACK`"
+        if not is_accepted(state, state.environments[source.scope]):
+            return "no administrator has accepted this environment: ask one to add a host to it"
         if source.username or is_ssh:
             if source.secret is None:
                 return "the token or key is lost with the last host that could read it: set the source again"

@@ -2,6 +2,7 @@
 
 One rule keeps the files from reaching the host, whichever key of a compose file names a path: while `up` runs, an audit
 hook (PEP 578) lets this process open nothing outside the checkout and the time zone database, and start no program.
+Nor can it find out what exists there.
 """
 
 import errno
@@ -13,6 +14,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -30,6 +32,8 @@ from node.state.traffic.domains import parse_domain
 
 _READS = ("open", "os.listdir", "os.scandir")
 _STARTS = ("subprocess.Popen", "os.exec", "os.fork", "os.posix_spawn", "os.system")
+_MAX_LINKS = 40
+"""Most symbolic links in one path, as in Linux."""
 _COMPOSE_FILE, _DOMAIN_FILE = "compose.json", "domain.json"
 _EXPOSE = re.compile(rb"^[ \t]*EXPOSE[ \t]+([0-9]{1,5})\b", re.IGNORECASE | re.MULTILINE)
 
@@ -37,22 +41,53 @@ _EXPOSE = re.compile(rb"^[ \t]*EXPOSE[ \t]+([0-9]{1,5})\b", re.IGNORECASE | re.M
 @contextmanager
 def confined_to(folders: Sequence[Path]) -> Iterator[None]:
     """Within the block, raise PermissionError for any path that leads outside `folders`, and for any new process."""
-    is_active = True
+    is_active, stat, lstat = True, os.stat, os.lstat
+
+    def is_barred(path: Any, *, follows: bool = True) -> bool:
+        is_checked = is_active and not isinstance(path, int) and not _is_importing()
+        return is_checked and _leads_outside(os.fsdecode(path or "."), folders, follows)
 
     def check(event: str, arguments: tuple[Any, ...]) -> None:
         if is_active and event in _STARTS:
             raise PermissionError(errno.EACCES, "a deployment from git starts no programs")
-        if is_active and event in _READS and not isinstance(arguments[0], int) and not _is_importing():
-            # Without `strict`, a chain of links that is too long to resolve would count as resolved.
-            path = Path(os.path.realpath(os.fsdecode(arguments[0] or "."), strict=True))
-            if not any(map(path.is_relative_to, folders)):
-                raise PermissionError(errno.EACCES, "it leads outside the repository", arguments[0])
+        if event in _READS and is_barred(arguments[0]):
+            raise PermissionError(errno.EACCES, "it leads outside the repository", arguments[0])
+
+    def checked_stat(path: Any, *, follow_symlinks: bool = True, **more: Any) -> os.stat_result:
+        # Everything outside seems to be one file. An error would pass for "missing", and the reason would be lost.
+        shown = __file__ if is_barred(path, follows=follow_symlinks) else path
+        return stat(shown, follow_symlinks=follow_symlinks, **more)
 
     sys.addaudithook(check)
+    os.stat, os.lstat = checked_stat, partial(checked_stat, follow_symlinks=False)  # These raise no audit events.
     try:
         yield
     finally:
-        is_active = False  # A hook cannot be removed.
+        is_active, os.stat, os.lstat = False, stat, lstat  # A hook cannot be removed.
+
+
+def _leads_outside(path: str, folders: Sequence[Path], follows: bool) -> bool:
+    """Resolve a path step by step, and return whether it leaves `folders` at any step but on the way to them.
+
+    Nothing outside is looked at, so the result says nothing about it. `follows` resolves a link at the end, too.
+    """
+    here, steps, links = Path.cwd(), list(reversed(Path(path).parts)), 0
+    while steps:
+        step = steps.pop()
+        here = here.parent if step == ".." else here / step
+        if not any(here.is_relative_to(each) or each.is_relative_to(here) for each in folders):
+            return True
+        try:
+            target = os.readlink(here) if steps or follows else None
+        except OSError as error:
+            if error.errno not in (errno.EINVAL, errno.ENOENT, errno.ENOTDIR):
+                raise  # A path that is too long to resolve here may still resolve when it is opened.
+            continue
+        if target is not None:
+            if (links := links + 1) > _MAX_LINKS:
+                raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+            here, steps = here.parent, [*steps, *reversed(Path(target).parts)]
+    return not any(map(here.is_relative_to, folders))
 
 
 def _is_importing() -> bool:
@@ -67,7 +102,7 @@ def _time_zone_folders() -> list[Path]:
     """Return the folders from which the time zone of a schedule may be read."""
     package = find_spec("tzdata")
     folders = (*system_zone_folders(), *((package and package.submodule_search_locations) or ()))
-    return [Path(each).resolve() for each in folders]
+    return [path for each in folders for path in (Path(each), Path(each).resolve())]
 
 
 def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
@@ -76,8 +111,6 @@ def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
     The process's environment is cleared, and generated files are written to a new folder beside `checkout`.
     """
     (generated := checkout.with_name("generated")).mkdir()
-    for name in (_COMPOSE_FILE, _DOMAIN_FILE):
-        (generated / name).touch()  # The audit hook lets only existing files be opened.
     sys.argv[0] = "node"  # Advice in the log names the program.
     os.environ.clear()
     os.environ["HOME"] = str(generated)  # The command line finds no saved contexts there.

@@ -62,3 +62,16 @@ async def test_deployments_share_a_total_limit_in_turn_and_say_why_they_wait() -
         nursery.cancel_scope.cancel()
     leader.apply(replace(step, commit=GitCommit(id="a")))
     assert not leader.redeploy.steps
+
+
+async def test_nothing_is_fetched_for_an_environment_that_nobody_has_accepted(tmp_path):
+    leader, repository = Leader(), GitRepository(tmp_path)
+    replica = leader.replica
+    deployer = GitDeployer(replica, lambda: True, ClusterSecrets(b"", replica, Random(1)), bytes, "", replica.now_ms)
+    repository.commit({"a": "1"})
+    with repository.daemon() as url:
+        leader.apply(replace(SOURCE, url=url))
+        environments = {5: replace(replica.state.environments[5], creator=99)}
+        replica.restore(replace(replica.state, environments=environments, hosts={}))
+        await deployer.poll(leader.source)
+    assert "no administrator has accepted" in leader.source.error
