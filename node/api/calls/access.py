@@ -10,6 +10,7 @@ failures.
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any
@@ -26,7 +27,7 @@ from node.auth.providers.calls import VALID_MS, ProviderCalls, stored_groups, st
 from node.auth.providers.provider import LoginRefused, ProviderError, ProviderUser, Redirect
 from node.auth.sessions import Session, cluster_session_counter, issue_session
 from node.auth.throttle import LoginAttempt, Throttle
-from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, EndSession, SetPassword
+from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, EndSession, SetPassword, UseLoginApproval
 from node.http.server.errors import ApiError
 from node.model import Account, LoginProvider, Password, RefusedError, SealedSecret, State
 from node.model.sealing import seal_secret
@@ -298,10 +299,14 @@ class Access:
         )
 
     async def log_out(self, session: Session) -> None:
-        """End one session on all nodes."""
+        """End one session on all nodes, and the account's approval of a login, which that session may have given."""
         await self._replica.submit(
             EndSession(session_id=session.session_id, account_id=session.account_id, ends=session.ends)
         )
+        account = find_account(self._replica.state, session.account_id)
+        if account is not None and account.approval is not None:
+            with suppress(RefusedError):  # It was used meanwhile.
+                await self._replica.submit(UseLoginApproval(account_id=account.id, request=account.approval.request))
 
     async def log_out_everywhere(self, session: Session) -> None:
         """Revoke all sessions of an account; for a local account, by setting its current password again."""

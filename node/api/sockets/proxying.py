@@ -5,9 +5,10 @@ action `proxy` (node.api.definitions.streams). Each connection carries one reque
 container agrees, the connection becomes a websocket. node.api.sockets.http_heads rewrites requests and responses.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 import msgspec
 import trio
@@ -15,7 +16,7 @@ import trio
 from node.api.definitions.streams import PROXY, why_access_lost
 from node.api.sockets.http_heads import PATH, copy_body, render_request, rewrite_response
 from node.api.sockets.merged_logs import StreamOpener, WatchableState
-from node.api.sockets.streaming import INPUT_BYTES, container_of
+from node.api.sockets.streaming import INPUT_BYTES, POLL_INTERVAL, container_of
 from node.auth import tickets
 from node.auth.ring import SigningKeys
 from node.http.connection import ResponseReader
@@ -60,7 +61,23 @@ class ContainerProxy(msgspec.Struct, frozen=True):
             return http_error(404, "the container is gone")
         path = request.path[len(PATH) :] or "/"
         data = render_request(request, f"{path}?{query}" if query else path)
-        return Tunnel(partial(self._serve, row, claims[PROXY]["port"], request, data))
+        serve = partial(self._serve, row, claims[PROXY]["port"], request, data)
+        return Tunnel(partial(self._serve_while_allowed, claims, serve))
+
+    async def _serve_while_allowed(
+        self, claims: Mapping[str, Any], serve: Callable[..., Awaitable[None]], *connection: object
+    ) -> None:
+        """Serve a connection until it ends, or the holder of its ticket has lost access."""
+
+        async def watch() -> None:
+            while why_access_lost(self.replica.state, claims, self.now_ms()) is None:
+                await trio.sleep(POLL_INTERVAL)
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch)
+            await serve(*connection)
+            nursery.cancel_scope.cancel()
 
     async def _serve(
         self, row: Container, port: int, request: Request, data: bytes, connection: trio.abc.Stream, trailing: bytes

@@ -203,3 +203,15 @@ async def test_a_session_alone_gives_an_account_with_a_second_factor_no_other_pa
     alice = await Alice().arrive()
     await alice.enable()
     assert (await alice.client.post("/v1/passwords", {"publicValue": "thief", "secretValue": PASSWORD})).status == 403
+
+
+@pytest.mark.parametrize("end", ["logout", "deactivation"])
+async def test_approval_ends_with_the_session_that_gave_it(end):
+    alice = await Alice().arrive()
+    await alice.client.make("/v1/loginapprovals", {"request": request_of("secret")})
+    (account,) = (row for row in alice.replica.state.accounts.values() if row.approval)
+    if end == "logout":
+        await alice.client.delete("/v1/token")
+    else:
+        assert (await alice.root.post(f"/v1/accounts/1a{account.id}?action=deactivate")).status < 300
+    assert (await Client(alice.replica).post("/v1/token", {"approvalSecret": "secret"})).status == 400

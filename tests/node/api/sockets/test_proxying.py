@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import memory_stream_pair
 
 from node.api.routes import make_routes
@@ -163,3 +164,18 @@ async def test_connection_ends_with_the_first_answer(
     assert head.split()[1] == status
     assert "theirs" not in got
     assert body in (None, got)
+
+
+async def test_open_connection_ends_when_its_holder_loses_access(scene, autojump_clock):
+    access = await scene.access("proxy")
+    accepted = "Upgrade: websocket\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
+    scene.engine = Scripted(f"HTTP/1.1 101 x\r\n{accepted}\r\n\r\n".encode())
+    key = ("Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==", "Sec-WebSocket-Version: 13")
+    upgrade = ("Connection: Upgrade", "Upgrade: websocket", *key)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(asked, scene, f"/v1/container-proxy/?token={access['token']}", *upgrade)
+        await trio.sleep(PATIENCE / 2)
+        assert (len(nursery.child_tasks), b"websocket" in scene.engine.heard) == (1, True)
+        scene.replica.restore(
+            replace(scene.replica.state, cluster=replace(scene.replica.state.cluster, open_access=False))
+        )
