@@ -209,6 +209,7 @@ def _change(before: State, after: State, row: Service, objections: list[Objectio
         fields = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
         fields |= {"domains": _domains(row), **routing_keys(new)}
         fields |= {f"sidekicks.{each.name}.image": each.launch.image for each in row.sidekicks}
+        fields |= {f"sidekicks.{each.name}.ports": list(each.launch.ports) for each in row.sidekicks}
         fields |= {"backup": [each.summary for each in objections if each.is_backup]}
         return "add", [_difference(name, None, value) for name, value in fields.items() if value]
     found = compare(to_compose_service(before, before.services[row.id]), replace(new, sets_scale=True))

@@ -79,3 +79,9 @@ async def test_built_in_template_has_no_privileges(path: str) -> None:
     plan = await Client(replica, is_local=True).post(f"{STACKS}?dryRun=true", body_with_answers)
     assert plan.status == 200, plan.body
     assert not any(each["privileges"] for each in plan.body["services"])
+
+
+async def test_plan_shows_the_ports_of_sidekicks():
+    main = "a: {image: a, ports: ['81:80'], labels: {io.rancher.sidekicks: b}}"
+    _, shown = await planned(f"{main}\nb: {{image: b, ports: ['5432:5432']}}")
+    assert (shown["ports"], shown.get("sidekicks.b.ports")) == (["81:80/tcp"], ["5432:5432/tcp"])
