@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.calls.password_hashes import hide_hashes
 from node.api.definitions.common import REMOVAL_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
 from node.api.definitions.domain_options import visible_domains
@@ -62,7 +63,8 @@ async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
     chosen = [replace(one, domains=visible_domains(call, one)) for one in chosen]
     services = await list_off_loop(to_compose_service(call.state, one) for one in chosen)
     parts = await list_off_loop(write_files(row.name, services, row.is_isolated))
-    return await off_loop(lambda: ComposeFiles("".join(p.docker for p in parts), "".join(p.rancher for p in parts)))
+    texts = await off_loop(lambda: ["".join(p.docker for p in parts), "".join(p.rancher for p in parts)])
+    return ComposeFiles(*hide_hashes(call, row, texts))
 
 
 async def _archive(call: Call, row: Stack) -> bytes:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from node.api.calls.call import Call
+from node.api.calls.password_hashes import only_reads
 from node.api.definitions.definition import Definition, Input, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.auth.passwords import hash_for_haproxy
@@ -11,7 +12,7 @@ from node.http.server.errors import ApiError
 from node.model import Domain, LaunchConfig, Service, State
 from node.state.rules.domains import MAX_RANGES, MAX_USERS, route_of
 from node.state.traffic.certificates import certificates_by_name
-from node.state.traffic.domains import format_options, parse_domain, with_options, without_hashes
+from node.state.traffic.domains import format_options, inherit_options, parse_domain, with_options, without_hashes
 
 DOMAIN_OPTIONS = Definition(
     id="domainOptions",
@@ -49,7 +50,8 @@ DOMAIN_OPTIONS = Definition(
 OPTIONS_FIELD = define(
     "map[domainOptions]",
     CREATE | UPDATE | NULLABLE,
-    description="the options of `domains`, by NAME[/PATH]; if a request omits the field, domains keep their options",
+    description="the options of `domains`, by NAME[/PATH]; unless a request changes the field, domains keep their"
+    " options, also under a new name or path",
 )
 
 
@@ -72,6 +74,8 @@ def _parse_domains(data: Input, launch: LaunchConfig, old: Sequence[Domain]) -> 
     options = (data["domainOptions"] or {}) if "domainOptions" in data else format_options(old)
     try:
         domains = [parse_domain(text or "", launch) for text in data["domains"] or ()] if "domains" in data else old
+        if _are_unchanged(options, old):
+            return inherit_options(old, domains)
     except ValueError as error:
         raise ApiError("InvalidFormat", str(error), field="domains") from None
     # Clients send back what they have read, including the options of a domain that they remove.
@@ -82,6 +86,15 @@ def _parse_domains(data: Input, launch: LaunchConfig, old: Sequence[Domain]) -> 
     except ValueError as error:
         raise ApiError("InvalidFormat", str(error), field="domainOptions") from None
     raise ApiError("InvalidOption", f"{unknown} has options, but is not among `domains`", field="domainOptions")
+
+
+def _are_unchanged(options: Input, old: Sequence[Domain]) -> bool:
+    """Return whether a request's `domainOptions` are those of `old`, as when a client sends back what it has read."""
+    given = {
+        key: {name: value for name, value in (own or {}).items() if value and name != "type"}
+        for key, own in options.items()
+    }
+    return given == format_options(old)
 
 
 def _with_new_user(options: Input) -> Input:
@@ -99,9 +112,5 @@ def _with_new_user(options: Input) -> Input:
 
 def visible_domains(call: Call, row: Service) -> tuple[Domain, ...]:
     """Return a service's domains, with password hashes only for a caller whose role lets it change them."""
-    only_reads = any(each.options.basic_auth for each in row.domains) and (
-        call.role in ("readonly", "readAdmin")
-        or (call.confinement is not None and call.confinement.stack_id not in (None, row.stack_id))
-        or (call.role == "restricted" and call.index.protection.why_read_only(call.state, row))
-    )
-    return tuple(map(without_hashes, row.domains)) if only_reads else row.domains
+    is_hidden = any(each.options.basic_auth for each in row.domains) and only_reads(call, row)
+    return tuple(map(without_hashes, row.domains)) if is_hidden else row.domains

@@ -9,6 +9,7 @@ but neither the files nor the environment variables of this host.
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Literal
 
@@ -39,15 +40,16 @@ from node.compose.project import (
     to_compose_service,
 )
 from node.http.server.errors import ApiError
-from node.model import Container, Service, ServiceConfig, Stack, StackFiles, State
+from node.model import NO_OPTIONS, Container, Domain, DomainOptions, Service, ServiceConfig, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
 from node.state.protection import ProtectionCache
 from node.state.resources.volumes import anonymous_paths, data_on_host
 from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
+from node.state.rules.domains import route_of
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
-from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
+from node.state.traffic.domains import DomainSource, inherit_options, is_built_in_balancer, published_domains
 from node.state.units import launches_of
 
 if TYPE_CHECKING:
@@ -105,6 +107,34 @@ def _on_one_host(project: Project, state: State, environment_id: int, rows: Sequ
     return pin_project(project, host, {ON_LABEL: host}) if host else project
 
 
+def _with_manual_options(project: Project, stack: Stack, rows: Sequence[Service]) -> Project:
+    """Give the project's domains the options that were set by hand, which are those that the stack's files lack."""
+    if not any(each.options != NO_OPTIONS for row in rows for each in row.domains):
+        return project
+    declared: dict[tuple[str, str], DomainOptions] = {}
+    with suppress(ApiError):  # The stack has no files, or they are no longer valid.
+        earlier = _read(stack.name, stack, rows).services.values()
+        declared = {route_of(domain): domain.options for each in earlier for domain in each.config.domains}
+
+    def manual(domain: Domain) -> Domain:
+        own = msgspec.structs.asdict(declared.get(route_of(domain), NO_OPTIONS))
+        unset = {name: getattr(NO_OPTIONS, name) for name, value in own.items() if value}
+        return domain.with_options(msgspec.structs.replace(domain.options, **unset))
+
+    services = dict(project.services)
+    for name, service in project.services.items():
+        routes = set(map(route_of, service.config.domains))
+        old = [
+            manual(each) for row in rows for each in row.domains if row.name.lower() == name or route_of(each) in routes
+        ]
+        try:
+            domains = inherit_options(old, service.config.domains)
+        except ValueError as error:
+            raise ApiError("InvalidOption", str(error), field="dockerCompose") from None
+        services[name] = replace(service, config=msgspec.structs.replace(service.config, domains=domains))
+    return replace(project, services=services)
+
+
 def _plan(
     stack: Stack | CreateStack,
     files: StackFiles,
@@ -121,6 +151,8 @@ def _plan(
     if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
         project = replace(project, is_isolated=True)
     project = _on_one_host(project, state, stack.environment_id, rows)
+    if isinstance(stack, Stack):
+        project = _with_manual_options(project, stack, rows)
     secrets.check_old_data(each.config for each in project.services.values())
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():

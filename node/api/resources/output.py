@@ -11,13 +11,14 @@ from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
 from hashlib import blake2b
 from io import BytesIO
-from typing import Any
+from typing import Any, cast
 from weakref import WeakSet
 
 import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
+from node.api.calls.password_hashes import hide_hashes
 from node.api.calls.times import format_time
 from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_row, listed_types
 from node.api.definitions.definition import Action, Definition, Relationship, Role, Values
@@ -72,7 +73,7 @@ def render(
     for name in columns.dates:
         if isinstance(value := resource[name], int):
             resource[name] = format_time(value)
-    return resource
+    return cast(Json, hide_hashes(call, row, resource))
 
 
 def _revision(call: Call, definition: Definition, values: Values) -> str:
