@@ -136,6 +136,10 @@ class Login:
     password: str = field(repr=False)
 
 
+NO_LOGIN = Login("", "")
+"""Asks a registry anonymously. With None for a login, the engine would use root's own `docker login` on the host."""
+
+
 @dataclass(frozen=True, slots=True)
 class SecretFiles:
     """The secrets of one container, in the order of its launch config."""

@@ -16,7 +16,7 @@ from random import Random
 
 import trio
 
-from node.commands import AnyCommand, Command, RemoveHost
+from node.commands import AnyCommand, Command, CreatePullTask, RemoveHost
 from node.consensus.caught_up import CatchUpTracker
 from node.consensus.clocks import VoterClocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -478,10 +478,10 @@ class Consensus(LocalReplica):
             command = with_safeguards(self._machine.state, command)
         if (
             isinstance(command, Command)
-            and command.SUBMITTED_BY == "host"
+            and (command.SUBMITTED_BY == "host" or isinstance(command, CreatePullTask))
             and self._check_feature_level(command) is not None
         ):
-            # A host's report cannot wait for the upgrade of the others.
+            # A host's report cannot wait for the upgrade of the others, and a pull need not.
             command = without_new_fields(command, self.state.feature_level)
         # The leader checks this too.  But one of an earlier release cannot read the command, nor name hosts to upgrade.
         if (refused := self._check_feature_level(command)) is not None:

@@ -8,7 +8,7 @@ from node.engine.image_identity import ImageIdentities
 from node.engine.pulled import PulledImages
 from node.model.images import split_image
 from node.plan.host.logins import is_rate_limited
-from node.ports import Login
+from node.ports import NO_LOGIN, Login
 
 
 def fetch_registry_digest(client: docker.APIClient, image: str, login: Login | None) -> str:
@@ -62,4 +62,6 @@ def pull_image(
 
 
 def _auth(login: Login | None) -> dict[str, str] | None:
+    if login == NO_LOGIN:
+        return {}
     return None if login is None else {"username": login.username, "password": login.password}

@@ -29,6 +29,7 @@ from node.model.local_images import is_local
 from node.plan.host.spec import UUID_LABEL
 from node.ports import (
     BOTH,
+    NO_LOGIN,
     USES_LABEL,
     ComposeContainer,
     ContainerNetwork,
@@ -87,6 +88,8 @@ class MemoryEngine:
     now_ms: Callable[[], int]
     images: Collection[str] | None = None
     """The names of the images on this host. None means that every image is present and can be pulled."""
+    host_login: Login | None = field(default=None, kw_only=True)
+    """Stands for root's own `docker login`."""
     pullable: set[str] = field(default_factory=set)
     """The names of the images that can be pulled; ignored if `images` is None."""
     is_up: bool = True
@@ -185,6 +188,7 @@ class MemoryEngine:
 
     def _digest_of(self, image: str, login: Login | None) -> str:
         name, _, digest = image.partition("@")
+        login = None if login == NO_LOGIN else login or self.host_login
         if login is None and image.startswith(f"{PRIVATE_REGISTRY}/"):
             raise EngineError("image-missing", f"{image} cannot be pulled: unauthorized: authentication required")
         if login is not None and login.password != login.username[::-1]:

@@ -1,10 +1,11 @@
 """Rows of images that hosts pull before a container needs them."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
+from node.model.features import Since
 from node.model.row import Row
 
 
@@ -32,6 +33,8 @@ class PullTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """With `cached`, only hosts that already have some version of the image pull it."""
     name: str | None = None
     description: str | None = None
+    spares_host_login: Annotated[bool, Since(6)] = False
+    """Whether root's own `docker login` on the hosts must not be used."""
 
 
 class PullTask(Row, PullTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -20,6 +20,7 @@ from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.api.definitions.stacks import environment_for_new
 from node.commands import CreatePullTask
 from node.model import HostPull, PullTask
+from node.state.confinement import allows_host_privileges
 
 _WHY = "a pull ends by itself once every host is done, and is forgotten a while later"
 _TEXTS = {"pulling": "Pulling", "done": "Done"}
@@ -53,17 +54,18 @@ def _values(call: Call, row: PullTask) -> Values:
 
 
 def _create(call: Call, data: Input) -> Creation:
-    return Creation(
-        CreatePullTask(
-            uuid=call.new_uuid(),
-            environment_id=environment_for_new(call),
-            image=data["image"],
-            labels=data.get("labels") or {},
-            mode=data["mode"],
-            name=data.get("name"),
-            description=data.get("description"),
-        )
+    environment = call.state.environments[environment_for_new(call)]
+    command = CreatePullTask(
+        uuid=call.new_uuid(),
+        environment_id=environment.id,
+        image=data["image"],
+        labels=data.get("labels") or {},
+        mode=data["mode"],
+        name=data.get("name"),
+        description=data.get("description"),
+        spares_host_login=call.caller.kind != "admin" and not allows_host_privileges(call.state, environment),
     )
+    return Creation(command)
 
 
 PULL_TASK = Definition(

@@ -25,7 +25,7 @@ from node.plan.host.agent_steps import (
     Resolve,
 )
 from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_auth_failure, login_warning
-from node.ports import Engine, EngineError, Login
+from node.ports import NO_LOGIN, Engine, EngineError, Login
 from protocol.errors import AuthenticityError
 
 REGISTRY_TIMEOUT = 5.0
@@ -80,7 +80,7 @@ async def verify_origin(engine: Engine, image: str, login: Login | None) -> bool
     built on this host.
     """
     try:
-        await _ask_registry(partial(engine.verify_origin, image), login)
+        await _ask_registry(partial(engine.verify_origin, image), login, None)
     except EngineError as error:
         log.info("%s counts as built on this host, since its registry does not confirm it: %s", image, error)
         return False
@@ -108,7 +108,7 @@ async def _with_warning(engine: Engine, step: Resolve, login: Login | None, buil
     if is_local(step.image):
         return Resolution(build)
     try:
-        await _ask_registry(partial(engine.ask_registry, step.image), login)
+        await _ask_registry(partial(engine.ask_registry, step.image), login, _fallback(step))
         why = "the registry has another"
     except EngineError as error:
         if error.code in ("image-missing", "not-found") or is_auth_failure(str(error)):
@@ -120,20 +120,25 @@ async def _with_warning(engine: Engine, step: Resolve, login: Login | None, buil
 
 async def _is_outdated(engine: Engine, step: Resolve, login: Login | None, here: ImageBuild) -> bool:
     try:
-        return await _ask_registry(partial(engine.ask_registry, step.image), login) != here.digest
+        return await _ask_registry(partial(engine.ask_registry, step.image), login, _fallback(step)) != here.digest
     except EngineError as error:
         why = explain_pull(step.image, step.login, str(error))
         log.warning("%s is used as this host has it, since its registry cannot be asked: %s", step.image, why)
         return False
 
 
-async def _ask_registry(ask: Callable[[Login | None], Awaitable[T]], login: Login | None) -> T:
-    """Ask with the login and then without it: a registry that refuses a login refuses public images, too."""
+def _fallback(step: Pull | Resolve) -> Login | None:
+    """Return what to give the engine when the environment has no login that works."""
+    return NO_LOGIN if step.spares_host_login else None
+
+
+async def _ask_registry(ask: Callable[[Login | None], Awaitable[T]], login: Login | None, fallback: Login | None) -> T:
+    """Ask with the login and then with `fallback`: a registry that refuses a login refuses public images, too."""
     with trio.move_on_after(REGISTRY_TIMEOUT):
         if login is not None:
             with suppress(EngineError):
                 return await ask(login)
-        return await ask(None)
+        return await ask(fallback)
     raise EngineError("failed", f"no answer within {REGISTRY_TIMEOUT:g} s")
 
 
@@ -197,13 +202,14 @@ async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None
     """
     image, login = action.image, action.login
     try:
-        await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
+        opened = None if login is None else open_login(login, seal_private)
+        await engine.pull(image, opened or _fallback(action), action.platform)
     except EngineError as error:
         reason = explain_pull(image, login, str(error))
         if login is None or login.secret is None or not is_auth_failure(str(error)):
             raise EngineError(error.code, reason) from error
         try:
-            await engine.pull(image, None, action.platform)
+            await engine.pull(image, _fallback(action), action.platform)
         except EngineError:
             raise EngineError(error.code, reason) from error
         log.warning("%s was pulled without a login: %s", image, reason)

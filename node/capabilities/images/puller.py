@@ -110,7 +110,9 @@ class ImagePuller:
                 state = self._replica.state
                 host = host_of_node(state, self._me)
                 login = None if host is None else find_login(state, task.environment_id, task.image, host)
-                pull = Pull(key=task.uuid, image=task.image, why=why, login=login)
+                pull = Pull(
+                    key=task.uuid, image=task.image, why=why, login=login, spares_host_login=task.spares_host_login
+                )
                 return self._success_report(task, await pull_image(self._engine, pull, self._seal_private, self._fetch))
         except EngineError as error:
             log.warning("the pull of %s failed: %s", task.image, error)

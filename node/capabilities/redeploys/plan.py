@@ -24,6 +24,7 @@ from node.model import (
     UsualPace,
 )
 from node.model.local_images import is_mutable_tag
+from node.plan.host.logins import spares_host_login
 from node.state.rules.clashes import can_start_first
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
@@ -86,7 +87,7 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
         for image in (each for each in _tags_of(row) if _needs_pull(pulls.get(each))):
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
             pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
-            return RedeployMove(row, pull)
+            return RedeployMove(row, replace(pull, spares_host_login=spares_host_login(state, row)))
     if not supports_releases(state, len(services)):
         return next(filter(None, (_plan_service(row, redeploy, left, pulls) for row in left)), None)
     moves = [_plan_service(row, redeploy, (), pulls) for row in left]

@@ -37,7 +37,7 @@ from node.plan.host.agent_steps import (
     stop_timeout_of,
 )
 from node.plan.host.interrupted import describe_exit, without_interrupted
-from node.plan.host.logins import login_warning, pull_login
+from node.plan.host.logins import login_warning, pull_login, spares_host_login
 from node.plan.host.names import resolv_conf_of
 from node.plan.host.recreating import can_escape_isolation, has_unrecorded_volumes
 from node.plan.host.secret_files import HostSecrets
@@ -479,7 +479,7 @@ def _with_login(
 ) -> AnyAction | _Wait | None:
     """Add the registry's login to a step that contacts it, unless another step already gets that image."""
     if isinstance(step, Pull | Resolve) and not actions.pulls(step.image):
-        return replace(step, login=pull_login(state, row, host))
+        return replace(step, login=pull_login(state, row, host), spares_host_login=spares_host_login(state, row))
     return step
 
 

@@ -45,6 +45,8 @@ class Pull(AgentStep):
     image: str
     platform: str | None = None
     login: SealedLogin | None = None
+    spares_host_login: bool = False
+    """Whether root's own `docker login` on the host must not be used."""
     build: ImageBuild | None = None
     """The build that the container is pinned to.
 
@@ -59,6 +61,8 @@ class Resolve(AgentStep):
     image: str
     platform: str | None = None
     login: SealedLogin | None = None
+    spares_host_login: bool = False
+    """Whether root's own `docker login` on the host must not be used."""
     asks: bool = True
     """Whether to query the registry. False right after a pull, when the host's image is already current."""
     always: bool = False

@@ -7,8 +7,9 @@ from shlex import quote
 
 import msgspec
 
-from node.model import Container, Host, RegistryCredential, SealedSecret, State
+from node.model import Container, Host, RegistryCredential, SealedSecret, Service, State
 from node.model.images import registry_of
+from node.state.confinement import allows_host_privileges
 from node.state.secrets import keys_of
 
 CANNOT_READ = "this host cannot read the password"
@@ -46,6 +47,15 @@ def pull_login(state: State, row: Container, host: Host) -> SealedLogin | None:
     The login named in the container's launch config is preferred, then the newest login for the image's registry.
     """
     return find_login(state, row.environment_id, row.launch.image, host, wanted=row.launch.registry_credential_id)
+
+
+def spares_host_login(state: State, row: Service | Container) -> bool:
+    """Return whether a row's images must be pulled without root's own `docker login` on the host.
+
+    That is so if a member has written its launch config, in an environment without host privileges.
+    """
+    owner = state.services.get(row.service_id or 0, row) if isinstance(row, Container) else row
+    return owner.is_confined and not allows_host_privileges(state, state.environments[row.environment_id])
 
 
 def find_login(
