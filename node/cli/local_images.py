@@ -47,9 +47,10 @@ class ImageInventory:
         row = self.hosts.get(host_id, {})
         return str(row.get("name") or row.get("hostname") or host_id)
 
-    def newest(self, name: str) -> Json | None:
-        """Return the newest build of the image `name`, or None if there is none."""
-        return next((each for each in self.images if each["name"] == name), None)
+    def newest(self, name: str, stack_id: str | None) -> Json | None:
+        """Return the newest build of the image `name` that no key of another stack than `stack_id` has made."""
+        trusted = (each for each in self.images if each.get("builtFor") in (None, stack_id))
+        return next((each for each in trusted if each["name"] == name), None)
 
     def pick_host(self, name: str, architecture: str | None = None) -> str:
         """Return the id of the active host that should build or load the image `name`.
@@ -65,7 +66,7 @@ class ImageInventory:
         able = [key for key in able if self.hosts.get(key, {}).get("state") == "active"]
         if not able:
             raise CliError("no host can take the image", "none is active and answers", "see `node host ls`")
-        last = (self.newest(name) or {}).get("builtOn")
+        last = next((each["builtOn"] for each in self.images if each["name"] == name), None)
         return max(able, key=lambda key: (key == last, kinds.count(self.architectures[key])))
 
 

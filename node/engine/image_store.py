@@ -1,6 +1,6 @@
 """Builds, transfers and backs up local images (those that no registry has) in Docker; implements ImageStore.
 
-A local image has two tags: one with its id, and one with the time and host of its build. Builds use the classic builder
+A local image has two tags: one with its id, and one with the `Origin` of its build. Builds use the classic builder
 only where BuildKit cannot be used. Archives are streamed on the event loop. An image that Docker has lost counts as
 present while it has a backup, and is loaded from there when it is needed.
 """
@@ -41,7 +41,7 @@ from node.model.local_images import (
 )
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
 
-_ORIGIN = re.compile(rf"{re.escape(PREFIX)}(.+):built-([0-9]{{1,15}})-on-([0-9]{{1,15}})")
+_ORIGIN = re.compile(rf"{re.escape(PREFIX)}(.+):built-([0-9]{{1,15}})-on-([0-9]{{1,15}})(?:-for-([0-9]{{1,15}}))?")
 _LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
 
 
@@ -281,7 +281,7 @@ def _basic(username: str, password: str) -> str:
 
 def _origins(tags: list[str], name: str) -> dict[str, Origin]:
     matches = filter(None, map(_ORIGIN.fullmatch, tags))
-    return {each[0]: Origin(int(each[2]), int(each[3])) for each in matches if each[1] == name}
+    return {each[0]: Origin(int(each[2]), int(each[3]), int(each[4] or 0)) for each in matches if each[1] == name}
 
 
 def _tag_local_image(client: Any, image: LocalImage, engine_id: str) -> None:
@@ -295,6 +295,7 @@ def _tag_local_image(client: Any, image: LocalImage, engine_id: str) -> None:
         advice = f"build it with `--platform linux/{own}`"
         raise EngineError("other-platform", f"the image is for {found['Architecture']}, the host is {own}: {advice}")
     origin = f"{PREFIX}{image.name}:built-{image.origin.at}-on-{image.origin.host_id}"
+    origin += f"-for-{image.origin.stack_id}" if image.origin.stack_id else ""
     # The reference comes last: the agent takes it as the sign that the image has arrived.
     for tag in (origin, image.reference):
         client.tag(engine_id, *tag.rsplit(":", 1))

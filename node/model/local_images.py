@@ -56,6 +56,8 @@ class Origin(msgspec.Struct, frozen=True, order=True, array_like=True):
 
     at: int = 0
     host_id: int = 0
+    stack_id: int = 0
+    """The stack whose key made the image, which `compose up` then takes for no other stack; 0 for other makers."""
 
 
 class LocalImage(msgspec.Struct, frozen=True, kw_only=True):

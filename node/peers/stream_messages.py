@@ -124,6 +124,21 @@ class AddImage(_Record, frozen=True, tag="add image"):
     name: str
     build: BuildOptions | None = None
 
+    @property
+    def maker(self) -> int:
+        """The id of the stack whose key asks; 0 for other requesters."""
+        return (self.build and self.build.stack_id) or 0
+
+
+class LoadStackImage(AddImage, frozen=True, tag="load stack image"):
+    """Load an archive for the key of one stack. Release 0.5 refuses this request."""
+
+    stack_id: int = 0
+
+    @property
+    def maker(self) -> int:
+        return self.stack_id
+
 
 class SendImage(_Record, frozen=True, tag="send image"):
     """Ask the serving host to stream back the archive of a local image. The requester must share its environment."""
@@ -150,7 +165,8 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
     reference: str
 
 
-ImageRequest = AddImage | SendImage | SendMissingLayers | FetchImage | RemoveImage
+NewImage = AddImage | LoadStackImage
+ImageRequest = NewImage | SendImage | SendMissingLayers | FetchImage | RemoveImage
 Reach = ReachDocker | ReachPort | ProbePort | ReachOrchestrator
 StreamRequest = (
     ReadLog | RunCommand | RunCommandAs | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest

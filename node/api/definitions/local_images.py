@@ -22,7 +22,7 @@ from node.capabilities.images.plan import find_image_users
 from node.http.server.errors import ApiError
 from node.model import Confinement, Container, Environment, Host, Service
 from node.model.local_images import COPY, MAX_NAME, PREFIX, BuildOptions, is_image_name
-from node.peers.stream_messages import AddImage, RemoveImage
+from node.peers.stream_messages import AddImage, LoadStackImage, NewImage, RemoveImage
 from node.ports import EngineError
 from node.runtime.slices import in_slices
 from node.state.protection import launches_in
@@ -82,7 +82,8 @@ LOCAL_IMAGES = (
             "images": define(
                 "array[json]",
                 description=(
-                    "the local images: `image`, `name`, `id`, `sizeBytes`, `builtTS`, `builtOn`, `hostIds`, `usedBy`"
+                    "the local images: `image`, `name`, `id`, `sizeBytes`, `builtTS`, `builtOn`, `builtFor` (the stack"
+                    " whose key made the image, or null), `hostIds`, `usedBy`"
                 ),
             ),
         },
@@ -108,6 +109,7 @@ async def _list(call: Call, environment_id: int, hosts: list[Host]) -> ImageList
                 "sizeBytes": image.size_bytes,
                 "builtTS": image.origin.at,
                 "builtOn": format_id("host", image.origin.host_id),
+                "builtFor": format_id("environment", image.origin.stack_id or None),
                 "hostIds": [],
                 "usedBy": sorted(users.get(image.reference, ()))[:MAX_USERS],
             }
@@ -148,7 +150,9 @@ def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> Soc
     confinement = call.confinement
     if confinement and (why := _why_name_reserved(call.index, confinement, row.environment_id, name)):
         raise ApiError("Forbidden", why, field="name")
-    claim = {"hostId": row.id, "request": msgspec.to_builtins(AddImage(name, build))}
+    stack_id = call.caller.stack_id
+    request = LoadStackImage(name, stack_id=stack_id) if stack_id and build is None else AddImage(name, build)
+    claim = {"hostId": row.id, "request": msgspec.to_builtins(request)}
     return SocketAccess("imagesocket/", {IMAGE: claim}, longest="args", environment_id=row.environment_id)
 
 
@@ -175,7 +179,7 @@ def why_no_build(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | 
     `claims` are the ticket's claims.  The holder's rights are looked up again, because they may have changed
     since the ticket was issued.
     """
-    state, request = index.state, msgspec.convert(claims[IMAGE]["request"], AddImage)
+    state, request = index.state, msgspec.convert(claims[IMAGE]["request"], NewImage)
     caller, environment_id = holder_of(state, claims, now_ms), claims[HOLDER]["environmentId"]
     if effective_role(caller, state, environment_id) not in ("owner", "member"):
         return "only owners and members build and push images"

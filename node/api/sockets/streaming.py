@@ -44,7 +44,6 @@ from node.model import Container, State
 from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
-    AddImage,
     Attach,
     CopyFiles,
     Ended,
@@ -52,6 +51,7 @@ from node.peers.stream_messages import (
     Input,
     InputEnd,
     Lines,
+    NewImage,
     ReachDocker,
     ReachPort,
     ReadLog,
@@ -232,7 +232,7 @@ class _StreamHandlers:
                 await socket.send_text(f":error {ended.error}")
             return ended
 
-        await self._bridge(socket, claim["hostId"], msgspec.convert(claim["request"], AddImage), pump, reads=False)
+        await self._bridge(socket, claim["hostId"], msgspec.convert(claim["request"], NewImage), pump, reads=False)
 
     async def stats(self, call: Call, socket: Socket, params: Params) -> None:
         claim = (call.ticket or {})[STATS]

@@ -347,7 +347,7 @@ class LocalImages:
                 )
             nursery.cancel_scope.cancel()
         await self._store_image(
-            image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id))
+            image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id, request.maker))
         )
         await stream.send(ExecOutput(BOTH, image.reference.encode()))
 

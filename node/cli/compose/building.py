@@ -70,7 +70,7 @@ def resolve_built_images(
     is_privileged = any(any(host_privileges(launch)) for unit in units for launch in unit)
     for image, build in project.builds.items():
         in_use = next((each for each in running if each.startswith(f"{PREFIX}{build.name}:")), None)
-        known = (inventory.newest(build.name) or {}).get("image")
+        known = (inventory.newest(build.name, (deployment.stack.row or {}).get("id")) or {}).get("image")
         if in_use and len(inventory.architectures) < len(inventory.hosts) and not _is_listed(inventory, in_use):
             known = in_use  # The hosts that have it are unreachable, and the others' builds may be older.
         # Until a privileged stack uses a name, any member can push an image under it.

@@ -151,3 +151,22 @@ def test_digest_of_a_context_covers_contents_modes_and_links_but_not_times() -> 
     link.unlink()
     link.symlink_to("other")
     assert len({*seen, digest()}) == 5
+
+
+@pytest.mark.parametrize("action", ["buildimage", "loadimage"])
+def test_up_never_runs_what_the_key_of_another_stack_has_made(typed, served, action):
+    other = typed("stack", "create", "other", "--json").json
+    key = typed("apikey", "create", "ci", "--stack", other["name"], "--json").json
+    config = f"{'a' * 64}.json"
+    manifest = f'[{{"Config": "{config}", "Layers": []}}]'.encode()
+    archive = packed({"Dockerfile": b"FROM planted", config: b"{}", "manifest.json": manifest})
+    settings = Settings(url=served.url, access_key=key["publicValue"], secret_key=key["secretValue"])
+    with closing(ApiSession(settings, {})) as session:
+        planted, own = (
+            add_image(session, "1h1", action, {"name": name}, lambda out: out.write(archive))
+            for name in ("shop-web", "other-web")
+        )
+    assert typed("compose", "up", "-d").code == 0
+    assert images(served)["web"] != planted
+    assert typed("compose", "-p", "other", "up", "-d").code == 0
+    assert images(served)["web"] == own

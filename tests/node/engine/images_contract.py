@@ -54,7 +54,7 @@ class ImagesContract:
         assert "busybox" in said.decode()
         assert await build(store, step) == image.id
         await store.keep(image)
-        await store.keep(image := replace(image, origin=Origin(6, 2)))
+        await store.keep(image := replace(image, origin=Origin(6, 2, 3)))
         assert [replace(each, size_bytes=0) for each in (await store.find()).images] == [image]
         assert await engine.has_image(image.reference)
         await store.save(image.id, archive.write)
