@@ -10,7 +10,7 @@ async def dry_run(state: State, command: AnyCommand, now: int) -> tuple[State, D
     """Return the state that a command would lead to, its result and the changed rows; raises its refusal."""
     # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
     at = max(now, state.last_at)
-    applied = await off_loop(lambda: apply(state, command, at=at))
+    applied = await off_loop(lambda: apply(state, command, at=at, admits=True))
     result = applied.result
     if isinstance(result, Refused):
         raise RefusedError(result.code, result.message, result.field)

@@ -86,22 +86,24 @@ class StateMachine:
 
     def validate(
         self, commands: Mapping[str, AnyCommand], at: int, *, leads: bool
-    ) -> Mapping[str, AnyCommand | Refused]:
-        """Dry-run `commands`, and return by proposal id either the command to propose or its refusal.
+    ) -> Mapping[str, AnyCommand | Refused | None]:
+        """Dry-run `commands`, and return by proposal id the command to propose, its refusal, or None for "not yet".
 
-        A command is refused if its handler crashes or it exceeds a quota. Quotas and sizes are checked only with
-        `leads`, which means that this leader has caught up. Before that, an earlier leader may have accepted the same
-        change, and a refusal would be wrong.
+        A command is refused if its handler crashes, it is denied, or it exceeds a quota. Denials, quotas and sizes
+        count only with `leads`, which means that this leader has caught up. Before that, an earlier leader may have
+        accepted the same change, and a refusal would be wrong.
         """
         if self.state is None:
             return commands
-        judged: dict[str, AnyCommand | Refused] = {}
+        judged: dict[str, AnyCommand | Refused | None] = {}
         rehearsed = rehearse(self.state, tuple(commands.values()), at, self._indexes)
         for proposal, each in zip(commands, rehearsed, strict=True):
             for fault in each.faults:
                 _log_rejected(fault.command, fault.error)
             judged[proposal] = each.command or FAULTY
-            if leads and each.is_too_much:
+            if each.denial is not None:
+                judged[proposal] = each.denial if leads else None
+            elif leads and each.is_too_much:
                 judged[proposal] = TOO_MUCH
             # A command that the state refuses needs no room, and the state gives the better reason.
             elif leads and each.command is not None and not each.is_refused:

@@ -22,6 +22,8 @@ class Confinement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     stack_id: int | None = None
     """The only stack that the requester may change; None if there is no such limit."""
+    ignores_names: Annotated[bool, Since(6)] = False
+    """Whether node.state.ownership alone decides what that stack may use. Otherwise names must have its prefix, too."""
 
 
 class Issuer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -18,6 +18,7 @@ import msgspec
 from node import commands as c
 from node.commands import AnyCommand, Batch, InitCluster, Proposal, SingleCommand
 from node.model import Change, Container, Done, Refused, RefusedError, Result, State
+from node.state.admission import check_admission
 from node.state.clock import next_time
 from node.state.confinement import check_confined
 from node.state.handlers import HANDLERS
@@ -134,13 +135,16 @@ def is_sweeping(command: AnyCommand) -> bool:
 
 
 @overload
-def apply(state: State, command: AnyCommand, *, at: int) -> Applied[State]: ...
+def apply(state: State, command: AnyCommand, *, at: int, admits: bool = False) -> Applied[State]: ...
 @overload
-def apply(state: State | None, command: AnyCommand, *, at: int) -> Applied[State | None]: ...
-def apply(state: State | None, command: AnyCommand, *, at: int) -> Applied[State] | Applied[State | None]:
+def apply(state: State | None, command: AnyCommand, *, at: int, admits: bool = False) -> Applied[State | None]: ...
+def apply(
+    state: State | None, command: AnyCommand, *, at: int, admits: bool = False
+) -> Applied[State] | Applied[State | None]:
     """Apply one command at the leader's time `at`; a refusal is a result like any other.
 
-    Without a state, only InitCluster is accepted, alone or as the first command of a batch.
+    Without a state, only InitCluster is accepted, alone or as the first command of a batch. With `admits`, the
+    rules that the leader checks before the log apply too.
     """
     singles = command.commands if isinstance(command, Batch) else (command,)
     results: list[Result] = []
@@ -152,6 +156,7 @@ def apply(state: State | None, command: AnyCommand, *, at: int) -> Applied[State
         results += [results[0]] * (len(singles) - 1)
         return Applied(None, _summary(command, results), tuple(results))
     txn = Txn(state, at)
+    txn.admits = admits
     results += _apply_each(txn, Batch(commands=singles[1:]) if results else command)
     return Applied(txn.finish(), _summary(command, results), tuple(results), changes + txn.changes)
 
@@ -184,6 +189,7 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
         protection = txn.influences.protection(txn.feature_level) if command.is_restricted else None
         if protection is None and command.confinement is not None:
             protection = txn.influences.protection_for(command.confinement, txn.feature_level)
+        servers = txn.influences.server_protection(txn.feature_level) if protection and txn.admits else None
         done = HANDLERS[type(command)](txn, command)
         if (
             protection is not None
@@ -191,6 +197,8 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
             or not all(starmap(_is_routine, txn.changed_since(before)))
         ):
             _apply_rules(txn, command, before, protection)
+        if servers is not None:
+            check_admission(txn.view(), servers, command, txn.changed_since(before))
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:
@@ -334,11 +342,18 @@ class DryRunResult(msgspec.Struct, frozen=True):
     """Whether every command is refused, so that the entry would change nothing."""
     is_too_much: bool
     """Whether the attempt stopped because it would write too many rows."""
+    denial: Refused | None = None
+    """The refusal of a restricted or confined requester's command, which must stay out of the log.
+
+    Replicas do not run node.state.admission. So even a command that another rule refuses here might succeed there
+    unchecked, after an entry that is not applied yet.
+    """
 
 
 def rehearse(state: State, commands: Sequence[AnyCommand], at: int, indexes: Indexes) -> list[DryRunResult]:
     """Dry-run commands in order, and discard their changes; `indexes` match `state` before and after."""
     txn = Txn(state, next_time(state.last_at, at), indexes)
+    txn.admits = True
     try:
         rehearsed = [_rehearse_next(txn, command) for command in commands]
     finally:
@@ -348,18 +363,20 @@ def rehearse(state: State, commands: Sequence[AnyCommand], at: int, indexes: Ind
 
 
 def _rehearse_next(txn: Txn, command: AnyCommand) -> DryRunResult:
-    if isinstance(command, Batch):
-        txn.bound_writes(MAX_WRITES if BOUNDED_BY_PLANNERS.isdisjoint(map(type, command.commands)) else inf)
-        results = _apply_each(txn, command)
-        is_refused, is_too_much = all(isinstance(each, Refused) for each in results), TOO_MUCH in results
-    else:
-        txn.bound_writes(inf if type(command) in BOUNDED_BY_PLANNERS else MAX_WRITES)
-        result = _apply_single(txn, command)
-        is_refused, is_too_much = isinstance(result, Refused), result == TOO_MUCH
-    if not txn.faults:
-        return DryRunResult(command, (), is_refused, is_too_much)
-    faults = [Fault("", failed, error) for failed, error in txn.take_faults()]
-    return DryRunResult(_without(command, [fault.command for fault in faults]), faults, is_refused, is_too_much)
+    before, singles = txn.mark(), command.commands if isinstance(command, Batch) else (command,)
+    txn.bound_writes(MAX_WRITES if BOUNDED_BY_PLANNERS.isdisjoint(map(type, singles)) else inf)
+    results = _apply_each(txn, command)
+    is_refused, is_too_much = all(isinstance(each, Refused) for each in results), TOO_MUCH in results
+    limited = (each for one, each in zip(singles, results, strict=True) if one.is_restricted or one.confinement)
+    # A batch may succeed in part, but not around a lack of rights.
+    denial = next(
+        (each for each in limited if isinstance(each, Refused) and (is_refused or each.code == "Forbidden")), None
+    )
+    if denial is not None:
+        txn.undo_to(before)
+    faults = [Fault("", failed, error) for failed, error in txn.take_faults()] if txn.faults else ()
+    left = _without(command, [fault.command for fault in faults]) if faults else command
+    return DryRunResult(left, faults, is_refused, is_too_much, denial)
 
 
 def _without(command: AnyCommand, failed: Sequence[SingleCommand]) -> AnyCommand | None:

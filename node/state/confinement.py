@@ -109,9 +109,10 @@ def check_confined(
             message = needs_privileges(f"{field} {value[:60]!a}", confinement, _ALTERNATIVES.get(field, ""))
             raise RefusedError("Forbidden", message, field)
         if confinement.stack_id is not None and isinstance(new, Service):
-            _check_own_data(state, state.stacks[confinement.stack_id], old, new)
+            if not confinement.ignores_names:
+                _check_own_data(state, state.stacks[confinement.stack_id], old, new)
             _check_own_traffic(state, protection, old, new)
-            _check_own_networks(state, selectors, old, new)
+            _check_own_networks(state, confinement, selectors, old, new)
 
 
 def _is_ordinary(old: Any, new: Any) -> bool:
@@ -137,7 +138,7 @@ def _find_privilege(state: State, row: object) -> tuple[str, str] | None:
 
 def _check_own_data(state: State, stack: m.Stack, old: Service | None, new: Service) -> None:
     """Refuse to give a service volumes or secrets of other stacks, other than those that it has already."""
-    added = _data_of(new) - (_data_of(old) if old else set())
+    added = data_of(new) - (data_of(old) if old else set())
     secrets = secrets_by_name(state, stack.environment_id) if added else {}
     for field, name in sorted(added):
         if not _is_named_after(stack, name) and not (field == "secrets" and _belongs_to(stack, secrets.get(name))):
@@ -163,16 +164,19 @@ def _foreign_selectors(state: State, confinement: Confinement) -> set[str]:
     }
 
 
-def _check_own_networks(state: State, selectors: set[str], old: Service | None, new: Service) -> None:
+def _check_own_networks(
+    state: State, confinement: Confinement, selectors: set[str], old: Service | None, new: Service
+) -> None:
     """Refuse to give a service a new way into the isolated stacks of others."""
-    if added := _ways_out(state, selectors, new) - (_ways_out(state, selectors, old) if old else set()):
+    before = _ways_out(state, confinement, selectors, old) if old else set()
+    if added := _ways_out(state, confinement, selectors, new) - before:
         raise RefusedError("Forbidden", f"a key for one stack gives no service {min(added)}: ask a member")
 
 
-def _ways_out(state: State, selectors: set[str], row: Service) -> set[str]:
+def _ways_out(state: State, confinement: Confinement, selectors: set[str], row: Service) -> set[str]:
     """Describe each setting of a service that can make it a peer of another stack's containers."""
     own = state.stacks[row.stack_id]
-    shared = (each.shared_name for each in row.networks if each.shared_name)
+    shared = (each.shared_name for each in row.networks if each.shared_name and not confinement.ignores_names)
     targets = filter(None, (state.services.get(link.service_id) for link in row.links if not link.is_selected))
     # A balancer that serves an external service connects to its targets with the balancer's own access.
     outside = (*row.external.addresses, row.external.hostname) if row.external else ()
@@ -185,7 +189,8 @@ def _ways_out(state: State, selectors: set[str], row: Service) -> set[str]:
     }
 
 
-def _data_of(row: Service) -> set[tuple[str, str]]:
+def data_of(row: Service | Container) -> set[tuple[str, str]]:
+    """Return (API field, name) for each secret of a row, and for each `_volume_access`."""
     volumes = {("dataVolumes", name) for each in launches_in(row) for name in _volume_access(each)}
     return volumes | {("secrets", name) for each in launches_in(row) for name in each.secret_names}
 

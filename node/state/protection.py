@@ -67,6 +67,8 @@ _EDGE_FIELDS: Mapping[type, Any] = {
     m.Stack: attrgetter("removed", "name"),
     m.LoginProvider: attrgetter("removed", "settings"),
     m.CatalogSource: attrgetter("removed", "url"),
+    m.GitSource: attrgetter("removed", "url", "has_host_privileges"),
+    m.DnsProvider: attrgetter("removed", "url", "is_by_admin"),
 }
 """The fields that can change the edges of a row."""
 GRAPH_TYPES: tuple[type[m.Row], ...] = tuple(_EDGE_FIELDS)
@@ -77,6 +79,10 @@ _HOST_AT_LEVEL_4: Asset = ("service", 0, "level 4")
 """Stands in for `_HOST` below feature level 5, where more log options are privileges and `_SOURCES` is unprotected."""
 _SOURCES: Asset = ("endpoint", CLUSTER_WIDE, "")
 """Stands for the login providers and catalog sources, and has an edge to each of their endpoints."""
+_SERVERS: Asset = ("endpoint", CLUSTER_WIDE, "trusted servers")
+"""Stands for git sources and DNS providers, and has an edge to each of their `server_endpoints`."""
+_ADMISSION: Asset = ("service", 0, "admission")
+"""The root of the graph that has an edge to `_SERVERS`. Replicas do not follow it: see node.state.admission."""
 _KEYS: Asset = ("balancer", 0, "")
 """The root of the graph that has an edge to each load balancer."""
 
@@ -234,6 +240,9 @@ def _all_edges(row: Any) -> set[tuple[Asset, Asset]]:
             (_HOST, _SOURCES),
             *((_SOURCES, ("endpoint", CLUSTER_WIDE, each)) for each in endpoints.source_endpoints(row)),
         }
+    if isinstance(row, m.GitSource | m.DnsProvider):
+        served = endpoints.server_endpoints(row)
+        return {(_ADMISSION, _SERVERS), *((_SERVERS, ("endpoint", CLUSTER_WIDE, each)) for each in served)}
     edges = _edges(row) | _balancer_edges(row)
     if isinstance(row, Service) and (domains := endpoints.requested_domains(row)):
         # Requests for a domain pass whatever publishes the HTTPS port, usually the built-in balancer.
@@ -255,7 +264,7 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
             yield from (
                 ("endpoint", scope, each.name) for each in asked for scope in (row.environment_id, CLUSTER_WIDE)
             )
-            yield from (_image(row.environment_id, each.image) for each in launches_in(row) if _moves_tag(each))
+            yield from (_image(row.environment_id, each.image) for each in launches_in(row) if moves_tag(each))
         case m.Stack() | m.GitSource():  # A source has the id of its stack.
             yield "stack", row.id, ""
             yield from _served(row if isinstance(row, m.Stack) else state.stacks[row.id])
@@ -275,7 +284,7 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
             yield from (("service", each.service_id, "") for each in row.volumes)
 
 
-def _moves_tag(launch: LaunchConfig) -> bool:
+def moves_tag(launch: LaunchConfig) -> bool:
     """Whether its pull can give the tag of its image another build, for all containers of the host."""
     return "@" in launch.image or launch.platform is not None or PULL_LABEL in launch.labels
 
@@ -320,6 +329,8 @@ class Protection(msgspec.Struct, frozen=True):
         reason = self.reasons[asset]
         if reason == _SOURCES:
             return asset[0], f"{_title(state, asset)} can influence the logins or templates of the cluster"
+        if reason == _SERVERS:
+            return asset[0], f"{_title(state, asset)} can influence a git or DNS server that the cluster trusts"
         holder = state.containers[reason[1]] if reason[0] == "container" else state.services[reason[1]]
         is_foreign = state.feature_level >= 5 and holder.environment_id != row.environment_id
         subject = "a container of another environment" if is_foreign else _title(state, reason)
@@ -493,17 +504,22 @@ class InfluenceGraph:
         if is_other and any(source in roots or source in found.reasons for (_, roots), found in self._found.items()):
             self._found = {}
 
-    def protection(self, feature_level: int) -> Protection:
+    def protection(self, feature_level: int, *more_roots: Asset) -> Protection:
         """Return the assets that can influence anything privileged, or get at the keys of a load balancer."""
-        return self._reachable_from(feature_level, _HOST if feature_level >= 5 else _HOST_AT_LEVEL_4, _KEYS)
+        return self.host_protection(feature_level, _KEYS, *more_roots)
 
-    def host_protection(self, feature_level: int) -> Protection:
+    def server_protection(self, feature_level: int) -> Protection:
+        """Return the assets that can influence a git server or a DNS server that an administrator trusts."""
+        return self._reachable_from(feature_level, _ADMISSION)
+
+    def host_protection(self, feature_level: int, *more_roots: Asset) -> Protection:
         """Return the assets that can influence anything with privileges on a host, or logins and templates."""
-        return self._reachable_from(feature_level, _HOST if feature_level >= 5 else _HOST_AT_LEVEL_4)
+        return self._reachable_from(feature_level, _HOST if feature_level >= 5 else _HOST_AT_LEVEL_4, *more_roots)
 
-    def protection_for(self, confinement: m.Confinement, feature_level: int) -> Protection:
+    def protection_for(self, confinement: m.Confinement, feature_level: int, *more_roots: Asset) -> Protection:
         """Return the assets that a confined requester may only read.  A key for one stack gets at no private keys."""
-        return self.host_protection(feature_level) if confinement.stack_id is None else self.protection(feature_level)
+        protection = self.host_protection if confinement.stack_id is None else self.protection
+        return protection(feature_level, *more_roots)
 
     def _reachable_from(self, level: int, *roots: Asset) -> Protection:
         """Return the assets to which paths lead from `roots`; computed in time proportional to their number."""
@@ -540,11 +556,11 @@ class ProtectionCache:
 
     def protection_in(self, state: State) -> Protection:
         """Return the assets that are read-only for restricted members in `state`."""
-        return self._graph_of(state).protection(state.feature_level)
+        return self._graph_of(state).protection(state.feature_level, _ADMISSION)
 
     def protection_for(self, confinement: m.Confinement, state: State) -> Protection:
         """Return the assets that are read-only for confined requesters in `state`."""
-        return self._graph_of(state).protection_for(confinement, state.feature_level)
+        return self._graph_of(state).protection_for(confinement, state.feature_level, _ADMISSION)
 
     def _graph_of(self, state: State) -> InfluenceGraph:
         for kind in GRAPH_TYPES:

@@ -95,6 +95,8 @@ class Txn:
         """A cache of the data that was left on hosts; it notices changed rows by itself."""
         self.faults: list[tuple[Any, Exception]] = []
         """(Command, exception) for each handler that raised an unexpected error."""
+        self.admits = False
+        """Whether the commands are not in the log yet, so that node.state.admission judges them."""
 
     def begin(self, at: int) -> None:
         """Start the next command, which the leader accepted at `at`."""

@@ -89,7 +89,7 @@ class FakeReplica:
         # Commands travel as bytes: what cannot be written does not count as submitted.
         msgspec.msgpack.encode(command)
         self.submitted.append(command)
-        applied = apply(self._state, command, at=self.now)
+        applied = apply(self._state, command, at=self.now, admits=True)
         match applied.result:
             case Refused(code=code, message=message, field=field):
                 raise RefusedError(code, message, field)

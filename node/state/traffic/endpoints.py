@@ -1,4 +1,4 @@
-"""Matches the addresses of registries, login providers and catalog sources with the rows that may serve them.  Pure.
+"""Matches the addresses of registries, login providers and other servers with the rows that may serve them.  Pure.
 
 Replicas cannot resolve names, so both sides are reduced to *endpoints*, which are compared as text: a host name or
 address, `:PORT` for a published port, or `*.STACK.rancher.internal` for all DNS names of a stack.
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from dns.zone import DEFAULT_DOMAIN, MAX_NAME_CHARS
-from node.model import CatalogSource, Container, LaunchConfig, LoginProvider, Service
+from node.model import CatalogSource, Container, DnsProvider, GitSource, LaunchConfig, LoginProvider, Service
 from node.model.casing import lowercase
 from node.state.rules.published import wanted_ports
 from node.state.traffic.listeners import parse_link_rule
@@ -42,6 +42,17 @@ def source_endpoints(row: LoginProvider | CatalogSource) -> set[str]:
     port = str(found.port or (636 if found.tls else 389)) if found.server else ""
     addresses = (found.issuer, found.scheme + found.hostname, *found.server.replace(",", " ").split())
     return {endpoint for each in addresses for endpoint in endpoints_at(each.strip(), port)}
+
+
+def server_endpoints(row: GitSource | DnsProvider) -> set[str]:
+    """Return the endpoints of a git server that can deploy with host privileges, or of a DNS server in the cluster.
+
+    Only what an administrator has set up counts, or any member could make the services of others read-only.
+    """
+    if not (row.has_host_privileges if isinstance(row, GitSource) else row.is_by_admin):
+        return set()
+    url = row.url if "://" in row.url else f"ssh://{row.url.partition(':')[0]}"  # USER@HOST:PATH
+    return set(endpoints_at(url, "22" if url.startswith("ssh:") else ""))
 
 
 def endpoints_at(address: str, default_port: str = "") -> Iterator[str]:

@@ -1,6 +1,7 @@
 """What serves images, logins or templates to something protected is protected."""
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -8,7 +9,8 @@ import trio
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import CatalogCopy
+from node.model import TABLES, CatalogCopy
+from node.state.protection import GRAPH_TYPES
 from tests.node.api.client import make_service
 from tests.node.api.test_restricted import INSIDE, PLAIN, Site
 from tests.node.api.world import FOREIGN, OWN
@@ -144,3 +146,58 @@ async def test_restricted_member_takes_no_requests_from_a_protected_wildcard_or_
     with_middleware = LABEL.replace("labels: {", f"labels: {{{MIDDLEWARE}, ")
     for file, why in ((LABEL, "is served by *."), (with_middleware, "is served by *."), (HTTPS, "for all domains")):
         assert why in str((await restricted.post(STACKS, {"name": "thief", "dockerCompose": file})).body)
+
+
+async def follow(site, url, *, has_host_privileges=True):
+    stack = int((await site.world.root.make(STACKS, {"name": "agents"}))["id"][2:])
+    site.world.replica.apply(c.SetGitSource(id=stack, uuid="git", url=url, has_host_privileges=has_host_privileges))
+
+
+@pytest.mark.parametrize(
+    ("url", "text"),
+    [
+        ("https://hub.example.org/a.git", DOMAIN),
+        ("http://192.0.2.1:5000/a.git", PORT),
+        ("ssh://git@h1.example.org:5000/a.git", PORT),
+        ("git@h1.example.org:5000/a.git", PORT.replace("5000", "22")),
+    ],
+)
+async def test_git_server_of_a_stack_with_host_privileges_is_protected(site, url, text):
+    await follow(site, url)
+    assert (await site.ask("POST", STACKS, {"name": "tools", "dockerCompose": text})).status == 403
+    hub = await deploy(site, text)
+    assert (await change(site, hub)).status == 403
+    assert (await site.ask("GET", hub)).body["actions"].keys() == {"logs"}
+    assert (await change(site, "mine")).status == 200
+
+
+async def test_git_source_that_any_member_can_add_protects_nothing(site):
+    await follow(site, "https://hub.example.org/a.git", has_host_privileges=False)
+    assert (await change(site, await deploy(site, DOMAIN))).status == 200
+
+
+@pytest.mark.parametrize(("is_by_admin", "status"), [(True, 403), (False, 200)])
+async def test_dns_server_of_an_administrator_is_protected(site, is_by_admin, status):
+    hub, state = await deploy(site, PORT), site.world.replica.state
+    rows = {
+        key: replace(row, url="http://192.0.2.1:5000", is_by_admin=is_by_admin)
+        for key, row in state.dns_providers.items()
+    }
+    site.world.replica.restore(replace(state, dns_providers=rows))
+    assert (await change(site, hub)).status == status
+
+
+ADDRESS_FIELD = re.compile("url|uri|address|location|directory|target|endpoint|server|settings")
+NOT_IN_GRAPH = {
+    "AlertReceiver": "it only receives alerts, and its answers are not used",
+    "BackupRepository": "restic encrypts and authenticates what it stores",
+    "CloudMachine": "its URLs are those of a cloud's API and of a node, which no container serves",
+    "DomainCertificate": "an ACME server gets no private key, and browsers judge what it issues",
+    "Host": "peers authenticate each other with the cluster's certificates",
+    "Registry": "the graph has the registry of each image that is used, with or without this row",
+}
+
+
+def test_each_row_with_an_address_is_in_the_graph_or_exempt():
+    found = {kind for kind in TABLES.values() if any(map(ADDRESS_FIELD.search, kind.__struct_fields__))}
+    assert {kind.__name__ for kind in found - set(GRAPH_TYPES)} == NOT_IN_GRAPH.keys()

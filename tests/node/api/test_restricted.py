@@ -358,3 +358,26 @@ async def test_restricted_member_changes_the_targets_of_a_balancer_and_adds_none
         assert (answer.status, "edge/lb" in answer.body["detail"]) == (403, True), (what, answer.body)
     more = {"labels": {**chosen["labels"], "version": "2"}}
     assert (await site.ask("POST", "behind?upgrade", upgrade(more))).status == 202
+
+
+@pytest.mark.parametrize(
+    ("own", "labels", "status"),
+    [
+        ({"every": "1h", "keep": "1"}, {}, 403),
+        (None, {"corral.backup": "1h"}, 403),
+        ({"keep": "1"}, {}, 403),
+        ({"every": "never"}, {}, 202),
+        (None, {}, 202),
+    ],
+)
+async def test_restricted_member_brings_no_volume_under_the_retention_of_a_service(site, own, labels, status):
+    replica, config = site.world.replica, {"dataVolumes": ["kept:/a"], "labels": labels}
+    stack = site.made["stack free"]
+    row = await make_service(site.world.root, stack, "kept", backup=own, launchConfig=config, startOnCreate=True)
+    replica.apply(c.SetServiceState(id=int(row["id"][2:]), state="active"))
+    daily = {key: replace(each, backup={"every": "1d"}) for key, each in replica.state.backup_repositories.items()}
+    url, start = f"{row['links']['self']}?upgrade", replace(replica.state, backup_repositories=daily)
+    for added, wanted in (("other:/b", status), ("/scratch", 202)):
+        replica.restore(start)
+        answer = await site.ask("POST", url, upgrade(config | {"dataVolumes": ["kept:/a", added]}))
+        assert answer.status == wanted, answer.body

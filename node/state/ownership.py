@@ -1,0 +1,139 @@
+"""Which stack has a volume, a secret, a network or an image tag, and so what a key for one stack may take.  Pure.
+
+The state's records decide: the services and containers that use a thing, the services that have left a volume on a
+host, and a secret's owner. A name never overrides them. It matters only where no record names a stack: a key cannot
+take a name in advance that `node compose` would give to another stack, nor data that somebody else has put there.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Any
+
+from node.model import Container, PullTask, Secret, Service, Stack, State
+from node.model.casing import lowercase
+from node.model.images import split_image
+from node.model.local_images import is_mutable_tag
+from node.state.confinement import data_of
+from node.state.launch_history import versions_of
+from node.state.protection import launches_in, moves_tag
+from node.state.rules.backups import base_volume_name
+from node.state.rules.networks import network_names
+from node.state.tables.secret_files import secrets_by_name
+
+Use = tuple[str, str]
+"""(API field, name) of a volume, a secret or a network. `NAME:rw` stands for writing to a volume."""
+
+_UNKNOWN, _NO_STACK = 0, -1
+"""In place of a stack's id: data without a recorded owner, and a stand-alone container."""
+_NOUNS = {"dataVolumes": "volume", "secrets": "secret", "networks": "network"}
+
+
+def why_not_owned(state: State, stack: Stack, written: Sequence[tuple[Any, Any]]) -> str | None:
+    """Return why a key for `stack` may not write these (old, new) rows, which `state` includes; None if it may."""
+    owners = _Owners(state, stack, {new.id: old for old, new in written if isinstance(new, Service)})
+    for old, new in written:
+        if refused := min((each for each in _wanted(state, stack, old, new) if not owners.allows(*each)), default=None):
+            what = f"the {_NOUNS[refused[0]]} {refused[1][:60]!a} does not belong to the stack {stack.name}"
+            return f"{what}, to which this key is limited: use another name, or ask a member"
+        for image in _pulled(old, new):
+            if split_image(image) in owners.unpullable:
+                why = "another stack uses that tag, and is not known to get it from a registry"
+                return f"a key for one stack cannot pull {image[:80]!a}, since {why}: use another tag, or ask a member"
+    return None
+
+
+def _uses(state: State, row: Service | Container) -> set[Use]:
+    networks = network_names(row, state.stacks[row.stack_id].name) if isinstance(row, Service) else ()
+    return data_of(row) | {("networks", name) for name in networks}
+
+
+def _wanted(state: State, stack: Stack, old: Any, new: Any) -> set[Use]:
+    """Return what the change of a row needs to own. `NAME:rw` of a secret stands for changing it."""
+    if isinstance(new, Service):
+        default = ("networks", f"{lowercase(stack.name)}_default")
+        return _uses(state, new) - (_uses(state, old) if old else set()) - {default}
+    is_unowned_secret = isinstance(new, Secret) and (old or new).owner != stack.id
+    return {("secrets", f"{new.name}:rw")} if is_unowned_secret else set()
+
+
+def _pulled(old: Any, new: Any) -> set[str]:
+    """Return the tags that the change of a row makes hosts replace by a registry's image."""
+
+    def tags(row: object) -> set[str]:
+        if isinstance(row, Service):
+            return {each.image for each in launches_in(row) if moves_tag(each)}
+        return {row.image} if isinstance(row, PullTask) else set()
+
+    return set(filter(is_mutable_tag, tags(new) - tags(old)))
+
+
+class _Owners:
+    """The records of one environment before a command, as they concern `stack`. Each is read when it is needed."""
+
+    def __init__(self, state: State, stack: Stack, replaced: Mapping[int, Service | None]) -> None:
+        """`replaced` has the earlier rows of the services that the command has written, by id."""
+        self._state, self._stack, self._replaced = state, stack, replaced
+
+    def allows(self, field: str, access: str) -> bool:
+        """Return whether the stack may have one more use of a volume, a secret or a network."""
+        name = base_volume_name(access.removesuffix(":rw"))
+        if (field, access) in self._own_uses:
+            return True
+        holders = self._holders.get((field, name), set())
+        if holders - {self._stack.id, _UNKNOWN}:
+            return False
+        # What a member has given the stack to read is not its own.
+        if self._stack.id in holders and (field, name) not in self._own_uses:
+            return True
+        namesake = self._namesake(name)
+        return namesake == self._stack.id or (namesake is None and not holders)
+
+    def _rows(self) -> Iterator[Service | Container]:
+        services = (self._replaced.get(key, row) for key, row in self._state.services.items())
+        alone = (row for row in self._state.containers.values() if row.service_id is None)
+        rows: list[Service | Container | None] = [*services, *alone]
+        return (row for row in rows if row and row.environment_id == self._stack.environment_id and row.removed is None)
+
+    @cached_property
+    def _own_uses(self) -> set[Use]:
+        rows = (row for row in self._rows() if isinstance(row, Service) and row.stack_id == self._stack.id)
+        return {use for row in rows for use in _uses(self._state, row)}
+
+    @cached_property
+    def _holders(self) -> Mapping[Use, set[int]]:
+        """The ids of the stacks that have each thing."""
+        state, environment_id, found = self._state, self._stack.environment_id, defaultdict[Use, set[int]](set)
+        for row in self._rows():
+            for field, name in _uses(state, row):
+                found[field, base_volume_name(name)].add(row.stack_id or _NO_STACK)
+        for host in (each for each in state.hosts.values() if each.environment_id == environment_id):
+            for name, last in host.volumes if host.removed is None else ():
+                users = (state.services.get(each) for each in (last, *host.volume_sharers.get(name, ())))
+                stacks = (user and state.stacks[user.stack_id] for user in users)
+                ids = (each.id if each and each.removed is None else _UNKNOWN for each in stacks)
+                found["dataVolumes", base_volume_name(name)].update(ids)
+        for name, secret in secrets_by_name(state, environment_id).items():
+            key = "secrets", base_volume_name(name)
+            found[key] = {secret.owner} if secret.owner else found[key] | {_UNKNOWN}
+        return found
+
+    def _namesake(self, name: str) -> int | None:
+        """Return the stack for which `node compose` would choose `name`. The project `a_b` is the stack `a-b`."""
+        prefixes = {lowercase(name[:at]).replace("_", "-") for at, char in enumerate(name) if char in "_."}
+        stacks = (row for row in self._state.stacks.values() if row.environment_id == self._stack.environment_id)
+        fitting = [(len(row.name), row.id) for row in stacks if row.removed is None and lowercase(row.name) in prefixes]
+        return max(fitting)[1] if fitting else None
+
+    @cached_property
+    def unpullable(self) -> set[tuple[str, str, str]]:
+        """The `split_image` of each tag under which others may run an image that was built on a host."""
+        found = set[str]()
+        for row in (row for row in self._rows() if row.stack_id != self._stack.id):
+            if isinstance(row, Container):
+                found.update(() if row.build and row.build.digest else (row.launch.image,))
+                continue
+            builds = [pair for version in versions_of(row) for pair in version.builds.items()]
+            found.update(image for image, build in builds if not build.digest)
+            found.update({each.image for each in launches_in(row)}.difference(dict(builds)))
+        return set(map(split_image, found))
