@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from node.model.local_images import LocalImage
+from node.ports import NO_LOGIN
 from scripts.demolib.cluster import eventually
 from scripts.lablib import Lab
 from tests.live.engine_lab import ENGINES, client_of, one_host
@@ -59,10 +60,10 @@ async def test_only_images_that_a_pull_has_brought_and_no_one_uses_are_removed(l
 async def test_build_is_pulled_by_its_digest_after_its_tag_has_moved(lab: Lab) -> None:
     image = push(lab, "moves")
     async with client_of(lab) as engine:
-        digest = await engine.ask_registry(image)
+        digest = await engine.ask_registry(image, NO_LOGIN)
         push(lab, "moves")
         assert await engine.ask_registry(image) != digest
-        await engine.pull(f"{image}@{digest}")
+        await engine.pull(f"{image}@{digest}", NO_LOGIN)
         build = await engine.find_image(image)
         assert build is not None
         assert build.digest == digest

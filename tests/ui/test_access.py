@@ -224,6 +224,9 @@ def test_new_role_counts_at_once(page: Page, admin: Admin) -> None:
     expect_no_changes_offered(page)
     admin.ask("POST", f"/v1/projects/{project}/?action=setmembers", {"members": [owner, {**member, "role": "owner"}]})
     expect(page.get_by_role("link", name="Add service")).to_be_visible()
+    page.goto(address_of(admin.node, f"/settings/env/{project}"))
+    expect(page.get_by_label("Description")).to_be_enabled()
+    expect(page.get_by_label("Name", exact=True)).to_be_disabled()
 
 
 def test_restricted_member_can_only_read_balancers(page: Page, admin: Admin) -> None:
