@@ -28,7 +28,9 @@ if not IS_FUZZING:
     settings.load_profile("ci")  # The same examples in each run, and no deadlines.
 
 SECOND_LAB = (
+    "test_faults.py",
     "test_first_day.py",
+    "test_isolation.py",
     "test_leave.py",
     "test_mtu.py",
     "test_pages.py",

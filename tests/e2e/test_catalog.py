@@ -9,6 +9,8 @@ from scripts.demolib.applications import PORT, RELEASE, ask_members, editions, g
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import SPARE, Day
 
+pytestmark = pytest.mark.tier(4)
+
 
 @pytest.fixture
 def cluster(day: Day) -> Iterator[Cluster]:

@@ -7,6 +7,8 @@ import pytest
 
 from scripts.demolib.cluster import Cluster
 
+pytestmark = pytest.mark.tier(4)
+
 FILE = """
 x-box: &box {image: "busybox:latest", init: true}
 services:

@@ -95,6 +95,7 @@ def test_scaling_down_takes_the_newest_and_up_the_lowest_free_number(cluster: Cl
 # Strangers
 
 
+@pytest.mark.tier(4)
 def test_foreign_containers_are_never_touched_whatever_they_are_called(day: Day, stranger: Run) -> None:
     cluster = day.cluster
     labels = ["--label", "io.rancher.container.uuid=11111111-2222-3333-4444-555555555555"]
@@ -197,6 +198,7 @@ def test_image_that_is_tagged_by_hand_is_used_at_once(cluster: Cluster) -> None:
     remove(cluster, "later")
 
 
+@pytest.mark.tier(4)
 def test_port_taken_on_every_host_is_told_and_used_once_free(day: Day, stranger: Run) -> None:
     cluster = day.cluster
     for host in ("h1", "h2"):

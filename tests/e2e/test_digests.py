@@ -1,8 +1,12 @@
 """A tag moves in a real registry that wants a password, and each version of a service stays one build."""
 
+import pytest
+
 from scripts.demolib.cluster import eventually
 from tests.e2e.day import Day
 from tests.e2e.test_registries import HOSTS, PASSWORD, REGISTRY, log_in, registry
+
+pytestmark = pytest.mark.tier(4)
 
 __all__ = ["registry"]
 

@@ -78,6 +78,7 @@ def cdn(cluster: Cluster) -> Iterator[str]:
     cluster.node("h1", "setting", "set", "trusted.proxies", "--default")
 
 
+@pytest.mark.tier(4)
 def test_domain_behind_a_cdn_knows_its_visitors_and_is_closed_to_strangers(
     cluster: Cluster, pebble: Pebble, cdn: str
 ) -> None:

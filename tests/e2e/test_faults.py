@@ -232,6 +232,7 @@ def test_power_loss_brings_the_same_host_back_with_its_containers(day: Day) -> N
     )
 
 
+@pytest.mark.tier(4)
 def test_host_that_comes_back_with_another_address_goes_on(day: Day) -> None:
     cluster = day.cluster
     node_id = cluster.cluster("h2")["nodeId"]
@@ -263,6 +264,7 @@ def change_address(cluster: Cluster, old: str, new: str) -> None:
     cluster.start("h2")
 
 
+@pytest.mark.tier(4)
 def test_docker_stopped_is_shown_and_its_containers_leave_the_names_until_it_is_back(day: Day) -> None:
     cluster, lab = day.cluster, day.lab
     (here, one), (_, other) = sorted((day.host_of[name], name) for name in (NGINX_1, NGINX_2))

@@ -11,6 +11,8 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import ground
 from tests.e2e.day import NGINX_1, NGINX_SERVICE, SPARE, Day
 
+pytestmark = pytest.mark.tier(4)
+
 VISITOR = "walled"
 FIREWALLD_NEEDS = ("python3-firewall", "python3-nftables", "gir1.2-nm-1.0", "dbus-daemon")
 DROP_OUR_RULES = "iptables -S INPUT | grep corral-overlay | sed 's/^-A/-D/' | xargs -L1 iptables -w"
@@ -133,7 +135,6 @@ def test_containers_work_behind_ufw_and_the_doctor_sees_what_blocks_them(day: Da
     assert "corral" not in sh(cluster, "iptables-save; ip link; nft list tables")
 
 
-@pytest.mark.tier(4)
 def test_containers_work_behind_firewalld(day: Day, cluster: Cluster, tmp_path: Path) -> None:
     ground.apt(["install", "--yes", "--no-install-recommends", *FIREWALLD_NEEDS])
     subprocess.run(["apt-get", "-qq", "download", "firewalld"], cwd=tmp_path, check=True, capture_output=True)

@@ -10,6 +10,8 @@ from scripts.demolib.cluster import Cluster, eventually
 from tests.fakes.catalogs import GitRepository
 from tests.labs import own_lab
 
+pytestmark = pytest.mark.tier(4)
+
 DOCKERFILE = """FROM busybox:latest
 COPY index.html /www/
 RUN echo building && {step}
@@ -81,7 +83,6 @@ def test_push_bad_push_and_rollback(site: Site) -> None:
     assert (call_webhook(), site.page(), len(site.deployments())) == ("failed", "first", 5)
 
 
-@pytest.mark.tier(4)
 @pytest.mark.parametrize("site", [3], indirect=True)
 def test_push_that_a_poll_finds_is_served_although_the_leader_dies_in_its_build(site: Site) -> None:
     site.node(f"stack create site --git {site.url} --domain site.internal")

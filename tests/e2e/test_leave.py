@@ -44,6 +44,7 @@ def test_leaving_removes_all_trace_and_nothing_else(spare: Cluster) -> None:
     eventually(lambda: len(spare.cluster("h1")["voters"]) == 3, "three voters remain")
 
 
+@pytest.mark.tier(4)
 def test_host_with_data_leaves_only_after_its_volume_is_pruned(spare: Cluster) -> None:
     lab = spare.lab
     spare.join(SPARE, "h1", spare.node("h1", "token", "create", "--env", "dev", "-q").strip())
@@ -62,6 +63,7 @@ def test_host_with_data_leaves_only_after_its_volume_is_pruned(spare: Cluster) -
     spare.node(SPARE, "leave", "--yes")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("is_rebooted", variants([False], [True]), ids=["killed", "after a power loss"])
 def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted: bool) -> None:
     """Its old containers, network, tunnel and DNS server are in the way of the new membership."""

@@ -8,6 +8,8 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import GLIBC, MEMBERS, SPARE, Day
 
+pytestmark = pytest.mark.tier(4)
+
 SMALL = 1300
 SIZE = 400_000
 """Bytes: enough that segments as large as the path is thought to carry are sent."""

@@ -175,6 +175,7 @@ server.serve_forever()
 """
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(("version", "api"), [("1.11.2", "1.23"), ("1.9.1", "1.21")])
 def test_docker_too_old_is_refused(day: Day, token: str, version: str, api: str) -> None:
     socket = "/run/old-docker.sock"
@@ -205,11 +206,13 @@ def test_somebody_else_than_root_is_refused(day: Day, token: str) -> None:
     check_refused(join(day, token, before=before), "root")
 
 
+@pytest.mark.tier(4)
 def test_host_without_tun_is_refused_where_the_kernel_has_no_wireguard(day: Day, token: str) -> None:
     hide = in_mounts_of_its_own("mount -t tmpfs tmpfs /dev/net")
     check_refused(join(day, token, before=hide), "TUN")
 
 
+@pytest.mark.tier(4)
 def test_host_without_wireguard_go_is_refused_where_the_kernel_has_no_wireguard(day: Day, token: str) -> None:
     hide = in_mounts_of_its_own("mount --bind /dev/null $(command -v wireguard-go)")
     check_refused(join(day, token, before=hide), "wireguard-go")

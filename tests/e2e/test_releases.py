@@ -11,6 +11,8 @@ from scripts.demolib.cluster import eventually
 from scripts.demolib.shop import ShopClient
 from tests.labs import own_lab
 
+pytestmark = pytest.mark.tier(4)
+
 
 @pytest.fixture
 def world() -> Iterator[ShopWorld]:
@@ -66,7 +68,6 @@ def test_no_order_fails_and_back_means_what_served_last(world: ShopWorld) -> Non
     eventually(lambda: not world.problems(), "the problem list empties")
 
 
-@pytest.mark.tier(4)
 def test_up_fails_for_a_wrong_port_and_between_two_crashes(world: ShopWorld) -> None:
     def up(domains: str, status: int, script: str = "exec httpd -f") -> str:
         web = {"image": "busybox", "command": ["sh", "-c", f"httpd -p 81; {script}"], "stop_grace_period": "1s"}

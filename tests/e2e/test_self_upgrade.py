@@ -28,6 +28,8 @@ from tests.e2e.test_database import SERVER, Database
 from tests.fakes.releases import CANNOT_START, write_wheel
 from tests.labs import install_docker_compose, own_lab
 
+pytestmark = pytest.mark.tier(4)
+
 HOSTS = ("h1", "h2", "h3")
 PLACE = "/var/lib/opt-corral"
 """Each lab host has its own /var/lib."""
@@ -200,7 +202,6 @@ def test_broken_release_is_taken_back_and_a_good_one_reaches_all_hosts_without_a
     assert all("+1.2-" in line for line in servers), "the DNS servers were replaced too"
 
 
-@pytest.mark.tier(4)
 def test_rollback_brings_all_hosts_back_without_a_failed_request(installed: Installed) -> None:
     with undisturbed(installed):
         assert installed.upgrade("h1", write_wheel(installed.wheels, "1.2", level=FEATURE_LEVEL + 1)).returncode == 0
@@ -230,7 +231,6 @@ def offer_libraries(installed: Installed) -> None:
     installed.each_host(f"{pip} config --global set global.find-links /var/lib/corral-wheels")
 
 
-@pytest.mark.tier(4)
 def test_previous_release_is_upgraded_to_this_one_without_a_package_index(previous: InstallDir, tmp_path: Path) -> None:
     wheel = write_wheel(tmp_path, VERSION)
     with _running(previous, tmp_path) as installed, undisturbed(installed):
@@ -248,7 +248,6 @@ def test_previous_release_is_upgraded_to_this_one_without_a_package_index(previo
         assert not any(installed.cluster.cluster(host)["alarms"] for host in HOSTS)
 
 
-@pytest.mark.tier(4)
 def test_shop_of_the_previous_release_takes_orders_throughout_the_upgrade(previous: InstallDir, tmp_path: Path) -> None:
     wheel = write_wheel(tmp_path, VERSION)
     with _running(previous, tmp_path) as installed:
@@ -282,7 +281,6 @@ def test_shop_of_the_previous_release_takes_orders_throughout_the_upgrade(previo
         assert client.compare("h1") == {}
 
 
-@pytest.mark.tier(4)
 def test_database_of_the_previous_release_keeps_what_it_inherits(previous: InstallDir, tmp_path: Path) -> None:
     """A sidekick with `corral.move=always` provides its data in a named volume, and other files in an anonymous one."""
     server = SERVER | {"volumes": [], "volumes_from": ["files"]}
@@ -319,7 +317,6 @@ def test_database_of_the_previous_release_keeps_what_it_inherits(previous: Insta
         assert "suspended" not in cluster.node("h1", "problems", "--json", check=False)
 
 
-@pytest.mark.tier(4)
 def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: InstallDir, tmp_path: Path) -> None:
     """A database writes through a mount of `/var/lib`, and another service has 17 unwritten anonymous volumes."""
     anonymous = [f"/v{each}" for each in range(17)]
@@ -366,7 +363,6 @@ def test_untracked_data_of_the_previous_release_holds_the_upgrade(previous: Inst
         assert "/var/lib/pg" in cluster.node("h1", "volume", "backup", "older")
 
 
-@pytest.mark.tier(4)
 def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, tmp_path: Path) -> None:
     """Docker Compose has a database on h2, and a stopped service of the previous release has untracked data."""
     variables = {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGDATA": "/host/pg"}
@@ -398,7 +394,6 @@ def test_data_is_protected_before_the_upgrade_is_finished(previous: InstallDir, 
         assert "db keeps data in /var/lib/pg" in lab.exec("h1", [CORRAL, "stack", "rm", "older", "--yes"]).stderr
 
 
-@pytest.mark.tier(4)
 def test_late_writes_survive_before_the_upgrade_is_finished(previous: InstallDir, tmp_path: Path) -> None:
     """Redis first writes to its anonymous volume when it stops: in a drain, a start-first upgrade, and a move."""
     redis = ("redis:alpine", "-v", "/data", "--", "redis-server", "--dir", "/data", "--save", "3600 1")
@@ -459,7 +454,6 @@ def _removal_error(installed: Installed, host: str) -> str:
     return installed.cluster.lab.exec("h1", [CORRAL, "host", "rm", host, "--force", "--yes"], check=False).stderr
 
 
-@pytest.mark.tier(4)
 def test_database_finds_the_copy_that_the_previous_release_forgot(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
         database, home, _ = _forget_database(installed)
@@ -476,7 +470,6 @@ def test_database_finds_the_copy_that_the_previous_release_forgot(previous: Inst
         assert database.sql(home, "SELECT n FROM rows") == "7"
 
 
-@pytest.mark.tier(4)
 def test_database_without_any_recorded_copy_does_not_start_empty(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
         lab, (database, home, other) = installed.cluster.lab, _forget_database(installed)
@@ -525,7 +518,6 @@ def _search_beside_global_service(installed: Installed, tmp_path: Path, **option
     return database
 
 
-@pytest.mark.tier(4)
 def test_per_host_database_keeps_its_choice_among_a_global_writers_copies(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
         command = ["sh", "-c", "touch /data/seen; exec nginx -g 'daemon off;'"]
@@ -541,7 +533,6 @@ def test_per_host_database_keeps_its_choice_among_a_global_writers_copies(previo
         assert database.servers() == ["db"]
 
 
-@pytest.mark.tier(4)
 def test_per_host_database_passes_over_a_global_readers_copies(previous: InstallDir, tmp_path: Path) -> None:
     with _running(previous, tmp_path) as installed:
         database = _search_beside_global_service(installed, tmp_path, volumes=["data:/data:ro"])

@@ -10,6 +10,8 @@ from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.traces import traces
 from tests.labs import own_lab
 
+pytestmark = pytest.mark.tier(4)
+
 HOSTS = ("h1", "h2", "h3")
 PATIENCE = 150.0
 SHOP = """
@@ -183,7 +185,6 @@ def remove_a_host(swarm: Swarm) -> None:
     eventually(is_left, "two nodes and one manager are left", timeout=PATIENCE)
 
 
-@pytest.mark.tier(4)
 def test_both_majorities_are_lost_and_recovered_in_the_order_that_is_told(swarm: Swarm) -> None:
     cluster, lab = swarm.cluster, swarm.cluster.lab
     recover = ["node", "swarm", "recover", "--yes"]
@@ -204,7 +205,6 @@ def test_both_majorities_are_lost_and_recovered_in_the_order_that_is_told(swarm:
     swarm.wait_for("shop_box", "2/2")
 
 
-@pytest.mark.tier(4)
 def test_old_majority_pauses_its_tasks_after_a_recovery(swarm: Swarm) -> None:
     cluster, lab = swarm.cluster, swarm.cluster.lab
 

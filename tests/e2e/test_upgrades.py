@@ -87,6 +87,7 @@ def test_upgrade_and_rollback_end_the_same_when_the_leader_and_a_host_die_half_w
     eventually(lambda: service()["state"] == "active" and running(shop) == before, "the same containers run again")
 
 
+@pytest.mark.tier(4)
 def test_service_is_replaced_by_another_one(shop: Cluster) -> None:
     shop.node("h1", "service", "create", f"{SERVICE}-v2", "nginx:1.9-alpine", "--scale", "0")
     shop.node("h1", "service", "replace", SERVICE, f"{SERVICE}-v2", *QUICK)
@@ -112,6 +113,7 @@ services:
 """
 
 
+@pytest.mark.tier(4)
 def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_forward(day: Day) -> None:
     cluster = day.cluster
 

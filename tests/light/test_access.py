@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from scripts.lightlib.cluster import Answer, LightCluster, LightNode, eventually, run_node
 
 ENABLE = {
@@ -80,6 +82,7 @@ def test_session_in_a_cookie_counts_at_the_other_nodes_too(light: LightCluster) 
     eventually(lambda: first.ask("GET", "/v1/accounts", headers=held).status == 401 or None, "it is over everywhere")
 
 
+@pytest.mark.tier(4)
 def test_pip_fetches_the_command_line_from_the_url_that_people_paste(cluster: LightCluster, tmp_path: Path) -> None:
     [node] = cluster.nodes
     url = node.ask("GET", "/v1/commandline", headers={"User-Agent": "Mozilla/5.0"}).body["url"]

@@ -22,6 +22,7 @@ def set_up(node: LightNode, hook: Webhook) -> None:
     says(type_at(node, "alert", "add", "hook", hook.url), 0, "node alert test hook")
 
 
+@pytest.mark.tier(4)
 def test_leader_that_dies_before_it_has_noted_a_delivery_costs_one_repeat_with_the_same_id(
     light: LightCluster, hook: Webhook
 ) -> None:

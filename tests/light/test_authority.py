@@ -13,6 +13,7 @@ from itertools import count, cycle
 from pathlib import Path
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from node.commands import SealCaKey, decode_proposal
@@ -159,6 +160,7 @@ def test_rotation_waits_for_a_host_loses_no_write_and_ends_the_old_key(light: Li
     light.join()
 
 
+@pytest.mark.tier(4)
 def test_host_that_was_left_out_returns_after_a_yes_on_both_sides(light: LightCluster) -> None:
     first, second = light.found(), light.join()
     before = identity_of(second)
@@ -179,6 +181,7 @@ def test_host_that_was_left_out_returns_after_a_yes_on_both_sides(light: LightCl
     assert DataFolder(second.data).former_cas() == [pki.ca_digest(pki.certificate_from_pem(before.ca_pem.encode()))]
 
 
+@pytest.mark.tier(4)
 def test_cluster_that_slept_past_its_certificates_returns_but_no_impostor_or_removed_host(light: LightCluster) -> None:
     first, second, third = light.make(3)
     for number, node in enumerate(light.nodes * 2):  # A later entry tells each that its copy of the key is committed.
@@ -222,6 +225,7 @@ def test_host_with_an_ended_certificate_waits_for_a_yes(light: LightCluster) -> 
     assert first.ask("GET", CLUSTER).body["alarms"] == []
 
 
+@pytest.mark.tier(4)
 def test_survivor_of_two_hosts_gets_a_new_ca_by_itself_and_hosts_join_again(light: LightCluster) -> None:
     first, second = light.found(), light.join()
     before = second.cluster()["caDigest"]

@@ -82,6 +82,7 @@ def test_all_hosts_are_lost_and_new_ones_run_the_services_with_their_secrets(
     assert [each["hostName"] for each in new.cluster()["members"] if each["hostId"]] == ["h1", "h4"]
 
 
+@pytest.mark.tier(4)
 def test_hosts_that_live_are_taken_back_and_nothing_is_touched_before_resume(
     light: LightCluster, tmp_path: Path
 ) -> None:
@@ -129,6 +130,7 @@ def test_hosts_that_live_are_taken_back_and_nothing_is_touched_before_resume(
     eventually(lambda: {each["status"] for each in new.cluster()["members"] if each["hostId"]} == {"alive"}, "gossip")
 
 
+@pytest.mark.tier(4)
 def test_old_host_counts_as_off_only_if_it_is_silent_and_said_to_be_off(light: LightCluster, tmp_path: Path) -> None:
     first, second, third = light.make(3)
     (key, recipient), file, keyed = make_key(tmp_path), tmp_path / "a.backup", tmp_path / "b.backup"
@@ -168,6 +170,7 @@ def test_cluster_is_not_resumed_beside_a_given_up_host_that_has_come_back(light:
     says(run_node(*resume), 0)
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("has_moved", variants([False], [True]))
 def test_restored_cluster_is_not_resumed_while_its_kept_hosts_form_the_old_one(
     light: LightCluster, tmp_path: Path, has_moved: bool

@@ -87,6 +87,7 @@ def test_application_is_launched_upgraded_and_rolled_back(
     assert (stack["state"], stack["externalId"]) == ("active", "catalog://ours:notes:1")
 
 
+@pytest.mark.tier(4)
 def test_major_version_changes_only_when_it_is_named(node: Typed, repository: GitRepository) -> None:
     def upgrade(*options: str) -> Ran:
         return node("catalog", "upgrade", "old", "--finish", "--steady", "0", "--yes", "--json", *options)
@@ -110,6 +111,7 @@ def test_change_that_no_version_allows_is_an_error(cluster: LightCluster, node: 
         says(node("catalog", "upgrade", "cloud", *options), 1, "Upgrade from files")
 
 
+@pytest.mark.tier(4)
 def test_script_is_told_what_is_unclear_or_dangerous(node: Typed, repository: GitRepository) -> None:
     odd = QUESTIONS.replace("label: Title, required: true", 'description: "\\e[2J"')
     compose = "web:\n  image: nginx\n  privileged: true\n"
@@ -137,6 +139,7 @@ def test_newcomer_is_told_why_there_is_nothing(node: Typed, tmp_path: Path) -> N
     assert "templates/NAME or blueprints/NAME" in added.out
 
 
+@pytest.mark.tier(4)
 def test_passwords_of_left_data_are_offered_as_options(node: Typed, repository: GitRepository) -> None:
     compose = COMPOSE.format(8) + "    volumes: [kept:/data]\n"
     repository.commit(template_version("diary", more=QUESTIONS, compose=compose))

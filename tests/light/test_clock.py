@@ -2,6 +2,8 @@
 
 import time
 
+import pytest
+
 from node.membership.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import HostFacts
 from node.store.identity import DataFolder
@@ -29,6 +31,7 @@ def test_hosts_join_and_timers_run_after_the_clock_is_set_back_by_two_hours(ligh
     eventually(lambda: "the clock was set back" in node.log(), "the leader rewinds the timers")
 
 
+@pytest.mark.tier(4)
 def test_certificate_from_years_ahead_is_blamed_on_the_clock_and_can_be_replaced(light):
     node = found_ahead(light, 3 * 366 * 24 * HOUR)
     here = ("--socket", str(node.run / "api.sock"))

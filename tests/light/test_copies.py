@@ -91,6 +91,7 @@ def test_second_of_two_copies_is_refused_and_the_first_goes_on(
         light.wait_active(node)
 
 
+@pytest.mark.tier(4)
 def test_host_that_another_machine_has_replaced_gives_way_when_it_comes_back(
     light: LightCluster, h2: LightNode
 ) -> None:

@@ -191,6 +191,7 @@ def test_folder_of_nobody_says_what_to_do(tmp_path: Path) -> None:
     says(ran, 1, "no node runs on this host", "start", "join")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.usefixtures("cold")
 def test_node_may_open_more_files_than_a_shell_allows(cluster: LightCluster, stopped: LightNode) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

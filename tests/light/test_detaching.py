@@ -8,6 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from scripts.lightlib.cluster import PATIENCE, LightCluster, LightNode, eventually, run_node
 
 
@@ -47,6 +49,7 @@ def test_daemon_that_ends_is_an_error_with_its_log(tmp_path: Path) -> None:
     assert re.search(rf"node has ended\n  log:\n(.*\n)*    cannot run: .*{node.api_port}", ran.err), ran.err
 
 
+@pytest.mark.tier(4)
 def test_watchdog_is_fed_while_the_node_waits_for_a_leader(tmp_path: Path) -> None:
     with LightCluster(tmp_path) as light, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         first = light.found()

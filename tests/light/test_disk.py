@@ -122,6 +122,7 @@ def full(disk: Path) -> Iterator[None]:
         ballast.unlink()
 
 
+@pytest.mark.tier(4)
 @needs_root
 @pytest.mark.parametrize("leads", variants([False], [True]))
 def test_cluster_goes_on_when_the_disk_of_one_voter_is_full(light: LightCluster, leads: bool) -> None:

@@ -43,6 +43,7 @@ def test_daemon_runs_until_a_signal_ends_it(light: LightCluster, is_cold: bool) 
     assert light.stop(node, signal.SIGKILL) == -signal.SIGKILL
 
 
+@pytest.mark.tier(4)
 def test_fork_ends_with_the_process_that_has_started_it(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     with subprocess.Popen([sys.executable, "-c", ORPHANING, str(pipe)], cwd=ROOT, stdout=subprocess.PIPE) as parent:

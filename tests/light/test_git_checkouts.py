@@ -72,7 +72,7 @@ def deploy(folder: Path, job: DeployJob, files: Mapping[str, str | Path], **chan
     return ran.stdout.strip(), ran.stderr
 
 
-@pytest.mark.parametrize("name", ESCAPES)
+@pytest.mark.parametrize("name", variants([*ESCAPES][:3], [*ESCAPES][3:]))
 def test_no_path_leads_out_of_the_checkout(name: str, job: DeployJob, tmp_path: Path) -> None:
     failure, log = deploy(tmp_path, job, ESCAPES[name])
     assert failure
@@ -89,6 +89,7 @@ def test_domain_needs_one_service_that_fits(job: DeployJob, tmp_path: Path) -> N
     assert "several services could get the domain" in deploy(tmp_path, job, files, domain="a.internal")[0]
 
 
+@pytest.mark.tier(4)
 def test_question_fails_the_deployment(job: DeployJob, cluster: LightCluster, tmp_path: Path) -> None:
     def files(**options: Any) -> dict[str, str | Path]:
         domains = {"x-corral": {"domains": [{"domain": "${DOMAIN}:80", **options}]}}
@@ -112,6 +113,7 @@ def test_variables_of_the_stack_are_ignored_and_time_zones_are_known(
     do(node, "stack", "rm", "jobs", "--yes")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(
     ("files", "said"),
     [({**web(), ".env": "COMPOSE_FILE=-"}, "standard input"), ({**web(env_file="a"), "a": Path("a")}, "levels of")],

@@ -82,6 +82,7 @@ def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None
     assert service(node, "web")["state"] == "active"
 
 
+@pytest.mark.tier(4)
 def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tmp_path: Path) -> None:
     def built(*words: str) -> list[str]:
         do(node, "stack", *words, "shop")
@@ -101,6 +102,7 @@ def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tm
         assert built("git", "set", "--host-privileges") == ["a", "b", "c"]
 
 
+@pytest.mark.tier(4)
 def test_commit_whose_files_are_elsewhere_is_refused(light: LightCluster, tmp_path: Path) -> None:
     [node], repository = light.make(1), GitRepository(tmp_path / "git")
     pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 9\n"
@@ -124,6 +126,7 @@ def certificate() -> Iterator[tuple[str, ssl.SSLContext]]:
         yield f"{folder}/cert", context
 
 
+@pytest.mark.tier(4)
 def test_next_leader_finishes_a_deployment_from_a_private_repository(
     light: LightCluster, tmp_path: Path, certificate: tuple[str, ssl.SSLContext], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -98,6 +98,7 @@ def test_interrupted_start_leaves_nothing_or_a_whole_cluster(light: LightCluster
         light.wait_active(node)
 
 
+@pytest.mark.tier(4)
 def test_node_goes_on_when_what_reads_its_first_words_has_gone(light: LightCluster) -> None:
     node = light.host()
     words = ["start", *node.flags(), "--access-control", "none"]

@@ -127,6 +127,7 @@ def certified_addresses(node: LightNode) -> list[str]:
     return []
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("has_missed_a_rotation", variants([False], [True]))
 def test_cluster_whose_addresses_have_all_changed_finds_itself_by_one_of_them(
     light: LightCluster, has_missed_a_rotation: bool

@@ -11,6 +11,8 @@ from scripts.lightlib.failover import STACKS
 from tests.light.conftest import says
 from tests.light.test_recovery import on, recover
 
+pytestmark = pytest.mark.tier(4)
+
 HOSTS = 14
 
 
@@ -66,7 +68,6 @@ def test_all_hosts_write_and_read_also_after_most_learners_and_the_leader_were_k
     eventually(lambda: {each["lag"] for each in members(large).values()} == {0}, "the leader sees all keep up")
 
 
-@pytest.mark.tier(4)
 def test_a_host_that_the_leader_does_not_speak_to_can_vote_and_another_can_leave(large: LightCluster) -> None:
     eventually(lambda: len(far_ones(large)) == HOSTS - 11, "idle connections are closed", timeout=60, step=1)
     voter, leaving, _ = far_ones(large)
@@ -77,7 +78,6 @@ def test_a_host_that_the_leader_does_not_speak_to_can_vote_and_another_can_leave
     write_everywhere([node for node in large.nodes if node is not leaving], "third")
 
 
-@pytest.mark.tier(4)
 def test_a_recovery_reaches_all_hosts_through_relays(large: LightCluster) -> None:
     for _ in range(4):
         large.join()

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import httpx
+import pytest
 
 from scripts.lablib.directories import BASE, PASSWORD, SERVICE_PASSWORD, slapd
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
@@ -98,6 +99,7 @@ def test_command_waits_for_the_login_in_the_browser(light: LightCluster) -> None
         assert "allowed" not in run_node("access-control", "site-access", "--revoke", "acme", *root).out
 
 
+@pytest.mark.tier(4)
 def test_command_reports_no_login_if_its_draft_was_replaced(light: LightCluster) -> None:
     first, pipe = light.found(), subprocess.PIPE
     root = ("--socket", str(first.run / "api.sock"))

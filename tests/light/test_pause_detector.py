@@ -4,7 +4,11 @@ import os
 import signal
 import time
 
+import pytest
+
 from scripts.lightlib.cluster import LightCluster, eventually
+
+pytestmark = pytest.mark.tier(4)
 
 PAUSES = 5
 FEW = 2

@@ -11,6 +11,7 @@ from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 from tests.fakes.alerts import Webhook, serving
 from tests.light.problem_scenes import SCENES, ProblemScene, type_at
 from tests.light.test_disk import fill_up_with_stacks, short_files
+from tests.tiers import variants
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +39,7 @@ def onsets(node: LightNode) -> dict[str, int]:
     return {row["id"]: row["sinceTS"] for row in problems(node)}
 
 
-@pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.name)
+@pytest.mark.parametrize("scene", variants(SCENES[:4], SCENES[4:]), ids=lambda scene: scene.name)
 def test_problem_is_listed_for_as_long_as_it_lasts(three: LightCluster, scene: ProblemScene, hook: Webhook) -> None:
     first = three.nodes[0]
 

@@ -1,7 +1,7 @@
 """The wheel on the Pythons that hosts have, with warnings as errors.
 
-The other tests run on the version in .python-version.  The oldest version is tried with each change, with the libraries
-of the lock file; tier 4 takes the libraries that users get today.
+The other tests run on the version in .python-version.  These take the libraries of the lock file, or those that users get
+today.
 """
 
 import os
@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
-from tests.tiers import variants
 
-PYTHONS = variants(["3.11-locked"], ["3.11-latest", "3.13-latest", "3.15-latest"])
+pytestmark = pytest.mark.tier(4)
+
+PYTHONS = ("3.11-locked", "3.11-latest", "3.13-latest", "3.15-latest")
 STRICT = {**os.environ, "PYTHONWARNINGS": "error"}
 COMPOSE = """
 services:

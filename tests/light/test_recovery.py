@@ -82,6 +82,7 @@ def is_log(path: Path) -> bool:
         store.close()
 
 
+@pytest.mark.tier(4)
 def test_second_of_two_hosts_goes_on_and_the_data_of_the_first_is_not_given_up(light: LightCluster) -> None:
     first, second = light.found(), light.join()
     made = on(first, "container", "create", "db", "postgres", "--host", "h1", "-v", "rows:/data")

@@ -12,6 +12,8 @@ from tests.light.test_key_rotations import rotate, turn_off, wait_together
 from tests.light.test_recovery import names, on, recover, write
 from tests.tiers import variants
 
+pytestmark = pytest.mark.tier(4)
+
 
 def join_anew(light: LightCluster, member: LightNode) -> LightNode:
     new, token = light.host(), do(member, "token", "create", "-q").strip()
@@ -46,7 +48,6 @@ def test_host_that_is_locked_out_does_not_take_the_cluster_for_lost(light: Light
     write(second, "alone")
 
 
-@pytest.mark.tier(4)
 def test_restore_is_refused_while_the_cluster_works_with_a_newer_ca(light: LightCluster, tmp_path: Path) -> None:
     first, file = light.found(), tmp_path / "old.backup"
     do(first, "backup", "create", str(file), "--password-stdin", stdin=f"{PASSPHRASE}\n")
@@ -56,7 +57,6 @@ def test_restore_is_refused_while_the_cluster_works_with_a_newer_ca(light: Light
     says(try_restore(new, file, "--yes"), 1, "the old cluster still works")
 
 
-@pytest.mark.tier(4)
 def test_recovery_in_the_middle_of_a_rotation_ends_it_when_the_host_that_was_off_is_back(light: LightCluster) -> None:
     first, second = light.found(), light.join()
     third, left, off = light.join(), light.join(), light.join()
@@ -91,7 +91,6 @@ def test_host_that_was_off_follows_a_leader_that_it_does_not_know_after_a_remova
     wait_together([off, new])
 
 
-@pytest.mark.tier(4)
 def test_host_that_was_off_follows_a_founder_that_it_does_not_know(light: LightCluster) -> None:
     first, off = light.found(), light.join()
     turn_off(light, off, first)
@@ -104,7 +103,6 @@ def test_host_that_was_off_follows_a_founder_that_it_does_not_know(light: LightC
     wait_together([off, new])
 
 
-@pytest.mark.tier(4)
 def test_voter_that_has_missed_a_rotation_votes_for_a_host_that_it_does_not_know(light: LightCluster) -> None:
     first, second, off = light.make(3)
     turn_off(light, off, first)

@@ -54,6 +54,7 @@ def deploy(node: LightNode, folder: Path, backup: str) -> None:
     succeeds(node, "compose", "-f", str(folder / "compose.yaml"), "up", "-d")
 
 
+@pytest.mark.tier(4)
 def test_schedules_change_by_command_and_by_file_without_new_containers(light: LightCluster, tmp_path: Path) -> None:
     def every(*options: str) -> str:
         return succeeds(first, "volume", "schedule", "shop/db", *options).splitlines()[0].split(maxsplit=1)[1]
@@ -106,6 +107,7 @@ def test_a_repository_is_never_in_or_above_the_folders_of_corral(light: LightClu
         says(run_node("volume", "repository", *words, "--url", first.url), 1, "Corral's own")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give a node a mount of its own")
 def test_a_folder_that_differs_between_hosts_is_refused(light: LightCluster, tmp_path: Path) -> None:
     first, folder = light.found(), tmp_path / "nfs"

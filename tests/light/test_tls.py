@@ -150,6 +150,7 @@ def test_plain_http_from_elsewhere_is_refused_where_only_tls_is_taken(light: Lig
         assert "from this host only" in said.stdout
 
 
+@pytest.mark.tier(4)
 def test_node_that_is_bound_to_one_address_and_takes_only_tls_deploys_from_git(
     light: LightCluster, tmp_path: Path
 ) -> None:

@@ -208,6 +208,7 @@ def as_daemon(network: Network, rules: BridgeRules, *addresses: str) -> str:
     return network.host.run(sys.executable, "-c", AS_DAEMON, *macs, text=pickle.dumps(rules).hex()).strip()
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("is_reused", [False, True])
 def test_flows_of_an_address_end_with_its_container(network: Network, is_reused: bool) -> None:
     with network.open_udp(WEB) as inside, network.open_udp(OPEN) as stranger:
@@ -219,6 +220,7 @@ def test_flows_of_an_address_end_with_its_container(network: Network, is_reused:
         assert bool(select.select([inside], [], [], SILENCE)[0]) is not is_reused
 
 
+@pytest.mark.tier(4)
 def test_port_is_found_by_its_mac_and_keeps_it_against_lldp_frames(network: Network) -> None:
     assert as_daemon(network, RULES, WEB, STOPPED) == repr([RULES.bridge, port_of(WEB)])
     for victim in (WEB, STOPPED):

@@ -111,6 +111,6 @@ async def lack_room_for_snapshots(cluster: Cluster, host: SimHost) -> None:
 
 
 @pytest.mark.parametrize("seed", variants([1], [2]))
-@pytest.mark.parametrize("scene", [stay_full, fail_by_turns, fail_once, lack_room_for_snapshots])
+@pytest.mark.parametrize("scene", variants([stay_full], [fail_by_turns, fail_once, lack_room_for_snapshots]))
 def test_vote_of_a_host_whose_disk_fails(scene: Callable[[Cluster, SimHost], Awaitable[None]], seed: int) -> None:
     QuietStory(seed, scene).run()

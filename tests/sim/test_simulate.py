@@ -272,8 +272,8 @@ QUICK = {
 """Each with the seed to try first: it found the bug when this was written."""
 
 
-@pytest.mark.tier(2)
-@pytest.mark.parametrize("name", variants([*QUICK][:1], [*QUICK][1:]))
+@pytest.mark.tier(4)
+@pytest.mark.parametrize("name", QUICK)
 def test_planted_bug_is_found(name: str) -> None:
     order = [*range(QUICK[name], 100), *range(QUICK[name])]
     catch = planted.look_for(bugs.by_name(name), order, ("group", "gossip", "disk", "state", "entry", "releases"))

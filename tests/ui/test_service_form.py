@@ -232,6 +232,7 @@ def test_scheduled_job_is_added_run_and_rescheduled(page: Page, cluster: LightCl
     expect(page.get_by_text("oops")).to_be_visible()
 
 
+@pytest.mark.tier(2)
 def test_what_is_typed_key_by_key_is_what_is_sent(page, cluster):
     page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/add-service"))
     page.get_by_label("Image").press_sequentially("busybox")

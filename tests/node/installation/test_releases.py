@@ -20,6 +20,7 @@ def no_index(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PIP_NO_INDEX", "1")
 
 
+@pytest.mark.tier(4)
 def test_wheel_is_installed_once_with_the_dependencies_that_run_here(tmp_path: Path) -> None:
     place, wheel = InstallDir(tmp_path / "corral"), tmp_path / "any name"
     wheel.write_bytes(make_wheel())
@@ -38,6 +39,7 @@ def test_wheel_is_installed_once_with_the_dependencies_that_run_here(tmp_path: P
     assert (release / "untouched").exists()
 
 
+@pytest.mark.tier(4)
 def test_release_that_cannot_be_installed_leaves_nothing(tmp_path: Path) -> None:
     place, wheel = InstallDir(tmp_path / "corral"), tmp_path / "corral.whl"
     with zipfile.ZipFile(wheel, "w") as archive:

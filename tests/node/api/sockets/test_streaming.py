@@ -25,6 +25,7 @@ from tests.node.api.client import KEYS, Client, make_service, make_stack
 from tests.node.api.definitions.test_accounts import ENABLE, logged_in, member
 from tests.node.api.resources.test_methods import add_container, report
 from tests.node.http.server.test_websocket import HEADERS, Peer
+from tests.tiers import variants
 
 pytestmark = pytest.mark.tier(2)
 
@@ -239,7 +240,7 @@ LOSSES = {
 }
 
 
-@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize("loss", variants(["logout"], ["membership"]))
 @pytest.mark.parametrize("door", ["logs", "stack's logs", "project's logs", "execute", "stats", "project's stats"])
 async def test_open_websocket_ends_with_the_rights_of_who_opened_it(scene: Scene, door: str, loss: str) -> None:
     await scene.client.make("/v1/localauthconfig", ENABLE)

@@ -14,6 +14,7 @@ import requests
 from node.capabilities.clouds.cloud import DRIVERS, TAG, Cloud, CloudError, OpenPort, connect
 from tests.fakes.clouds import KEY, Answer, AzureStandIn, DigitalOceanStandIn, HetznerStandIn, StandIn
 from tests.fakes.ec2 import ARM_DEBIAN, DEBIAN, Moto, moto_server
+from tests.tiers import variants
 
 pytestmark = pytest.mark.tier(2)
 PORTS = (OpenPort(8090, "tcp"), OpenPort(8090, "udp"), OpenPort(443, "tcp"))
@@ -78,7 +79,7 @@ def moto() -> Iterator[Moto]:
         yield server
 
 
-@pytest.fixture(params=sorted(DRIVERS))
+@pytest.fixture(params=variants(sorted(DRIVERS.keys() - {"amazonec2"}), ["amazonec2"]))
 def provider(request: pytest.FixtureRequest) -> Iterator[Provider]:
     if request.param == "amazonec2":
         server = request.getfixturevalue("moto")
@@ -169,6 +170,7 @@ def test_lost_answer_makes_nothing_twice(provider: Provider, uuid: str, write: i
     assert {len(things) for things in provider.server.things.values()} == {1}
 
 
+@pytest.mark.tier(4)
 def test_ec2_takes_debians_own_newest_image_and_guards_its_metadata(moto: Moto) -> None:
     for size, image in (("t3.small", DEBIAN), ("t4g.small", ARM_DEBIAN)):
         cloud = connect("amazonec2", moto.settings(instance_type=size, zone="b", root_size="20", tags="team,shop"))
@@ -182,6 +184,7 @@ def test_ec2_takes_debians_own_newest_image_and_guards_its_metadata(moto: Moto) 
         assert volume["Size"] == 20
 
 
+@pytest.mark.tier(4)
 def test_ec2_leaves_the_users_security_group_as_it_is(moto: Moto, uuid: str) -> None:
     cloud = connect("amazonec2", moto.settings(security_group="mine"))
     with pytest.raises(CloudError, match="no security group mine"):
@@ -193,6 +196,7 @@ def test_ec2_leaves_the_users_security_group_as_it_is(moto: Moto, uuid: str) -> 
     assert moto.ask("describe_security_groups", GroupIds=[group])["SecurityGroups"][0]["IpPermissions"] == []
 
 
+@pytest.mark.tier(4)
 def test_ec2_waits_until_its_new_security_group_is_known(moto: Moto, uuid: str) -> None:
     lagging = {"AuthorizeSecurityGroupIngress", "RunInstances"}
 
@@ -208,6 +212,7 @@ def test_ec2_waits_until_its_new_security_group_is_known(moto: Moto, uuid: str) 
     assert (instance_of(moto, uuid)["InstanceId"], lagging) == (made.id, set())
 
 
+@pytest.mark.tier(4)
 def test_ec2_signs_as_amazons_client_does(moto: Moto, uuid: str) -> None:
     policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "ec2:*", "Resource": "*"}]}
     moto.ask("create_user", "iam", UserName="corral")

@@ -12,6 +12,7 @@ from tests.node.capabilities.volumes.backups.test_restic import empty as empty, 
 pytestmark = pytest.mark.tier(2)
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("can_unlock", [True, False])
 async def test_backup_succeeds_although_a_lock_postpones_pruning(
     restic: Restic, monkeypatch: pytest.MonkeyPatch, can_unlock: bool

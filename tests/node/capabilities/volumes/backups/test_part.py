@@ -200,6 +200,7 @@ async def test_a_snapshot_does_not_count_if_the_daemon_dies_before_it_has_judged
     assert await whole_snapshots(site) == [old]
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("is_replaced", [True, False])
 async def test_the_backup_of_a_host_that_is_cut_off_counts_only_if_the_cluster_confirms_it(
     site: Site, is_replaced: bool
@@ -332,6 +333,7 @@ class ExclusiveLock:
         self._process.wait(60)
 
 
+@pytest.mark.tier(4)
 async def test_a_restore_waits_neither_for_a_lock_nor_for_a_backup_that_does(site: Site) -> None:
     site.rows(more=100)
     async with site.daemon():
@@ -347,6 +349,7 @@ async def test_a_restore_waits_neither_for_a_lock_nor_for_a_backup_that_does(sit
         assert "a restore had to go first" in (await site.ends(backup)).message
 
 
+@pytest.mark.tier(4)
 async def test_a_backup_does_not_wait_for_housekeeping_that_another_lock_blocks(site: Site) -> None:
     # A backup of input that never comes holds a shared lock, like one whose host has died.
     words = ["restic", "--no-cache", "-r", site.restic.location, "backup", "--stdin"]
@@ -360,6 +363,7 @@ async def test_a_backup_does_not_wait_for_housekeeping_that_another_lock_blocks(
     assert len(await whole_snapshots(site)) == 2
 
 
+@pytest.mark.tier(4)
 async def test_schedule_goes_on_beside_the_lock_of_an_interrupted_backup(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -593,6 +597,7 @@ async def test_live_backup_does_not_count_if_a_writer_arrives_after_the_request(
     assert ("needs the mode paused" in ended.message, bool(await whole_snapshots(site))) == (not is_good, is_good)
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("was_back", [False, True])
 async def test_rescue_fails_at_level_4_too_if_the_host_was_back(site: Site, was_back: bool) -> None:
     replica, down = site.replica, MarkHostDown(id=2, why="")
