@@ -1,7 +1,7 @@
 """The wheel on the Pythons that hosts have, with warnings as errors.
 
-The other tests run on the version in .python-version.  These take the libraries of the lock file, or those that users get
-today.
+The other tests run on the version in .python-version.  These take the libraries of the lock file, or those that
+users get today.
 """
 
 import os
