@@ -27,8 +27,9 @@ def tier_of_file(path: Path) -> int:
 
 
 def tier_of(item: pytest.Item) -> int:
-    """Return the highest tier that a test is marked with, or else that of its folder."""
-    return max((int(mark.args[0]) for mark in item.iter_markers("tier")), default=tier_of_file(item.path))
+    """Return the highest of the tiers of a test's marks and its folder.  A mark takes it out of a folder of tier 4."""
+    marks, folder = [int(mark.args[0]) for mark in item.iter_markers("tier")], tier_of_file(item.path)
+    return max(marks if marks and folder == 4 else [folder, *marks])
 
 
 def may_have(path: Path, tier: int) -> bool:

@@ -660,7 +660,13 @@ BUGS: tuple[Bug, ...] = (
         "    if False:\n",
         ENTRY,
     ),
-    Bug("certificate never renewed", "protocol.pki", "(end - begin) * 2 / 3", "(end - begin) * 2", ENTRY),
+    Bug(
+        "certificate never renewed",
+        "protocol.pki",
+        "not_valid_after_utc - valid_for / 3",
+        "not_valid_after_utc + valid_for",
+        ENTRY,
+    ),
     Bug(
         "CA key sealed to a host that was removed",
         "node.state.tables.keys",

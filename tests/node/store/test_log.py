@@ -189,15 +189,13 @@ def test_opening_and_reading_a_file_writes_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.tier(2)
 def test_program_that_looks_into_the_file_does_not_take_the_write_ahead_log_away(tmp_path: Path) -> None:
-    def count_from_outside() -> int:
-        query = "db = sqlite3.connect('state.db'); print(len(list(db.iterdump()))); db.close()"
-        return int(subprocess.check_output([sys.executable, "-c", f"import sqlite3; {query}"], cwd=tmp_path))
-
+    query = "import sqlite3; list(sqlite3.connect('state.db', timeout=0).iterdump())"
     store = LogStore(tmp_path / "state.db")
     store.load()
     store.write(output(entry(1)), Index(0))
-    before = count_from_outside()
+    looked = subprocess.run([sys.executable, "-c", query], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert "database is locked" in looked.stderr
     store.write(output(entry(2)), Index(0))
     assert (tmp_path / "state.db-wal").exists()
-    assert count_from_outside() == before + 1
+    assert len(store.load()[0].entries) == 2
     store.close()

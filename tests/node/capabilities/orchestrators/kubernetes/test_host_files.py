@@ -52,7 +52,7 @@ def test_a_new_address_renews_those_that_name_it(tmp_path: Path) -> None:
 def test_a_damaged_a_foreign_and_a_future_certificate_are_replaced() -> None:
     leaf, now = layout.leaves_of("one", "10.0.0.1")[0], utc(NOW / 1000)
     foreign = pki.ensure_leaf(b"", leaf, pki.read_authorities(pki.make_authorities(NOW)), now)
-    for pem in (b"damaged", foreign, pki.ensure_leaf(b"", leaf, AUTHORITIES, now + timedelta(days=9))):
+    for pem in (b"damaged", foreign, pki.ensure_leaf(b"", leaf, AUTHORITIES, now + timedelta(days=400))):
         assert pki.ensure_leaf(pem, leaf, AUTHORITIES, now) != pem
 
 
