@@ -92,7 +92,7 @@ def test_a_real_provider_confirms_with_rotating_tokens_until_the_person_is_gone(
         oidc = Oidc(settings, SECRET)
         oidc.check()
         with pytest.raises(ProviderError, match="check the client's id and secret"):
-            Oidc(settings, "wrong").check()
+            Oidc(settings, "wrong").finish(redirect, "code")
         page.goto(oidc.login_url(redirect))
         consent(page, "1")
         page.wait_for_url(f"{back}*")

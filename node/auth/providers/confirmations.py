@@ -13,7 +13,7 @@ from math import inf
 import trio
 
 from node.auth.providers.calls import THREADS_PER_LANE, VALID_MS, ProviderCalls, stored_groups, stored_identity
-from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser
+from node.auth.providers.provider import ClientRefusedError, LoginRefused, ProviderError, ProviderIdentity, ProviderUser
 from node.commands import ConfirmPerson
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
 from node.parts import Part
@@ -44,6 +44,9 @@ class AccountConfirmer:
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _alarms: tuple[str, ...] = ()
     _failures: list[ProviderError] = field(default_factory=list)
+    _client_refusal: ClientRefusedError | None = None
+    _has_confirmed: bool = False
+    """Whether the provider has answered about any account in this round, which proves the client's secret."""
     _rotated: dict[int, dict[str, str]] = field(default_factory=dict, repr=False)
     """Account id → its stored OAuth token → the token that has replaced it at the provider, and is not stored yet."""
 
@@ -68,12 +71,14 @@ class AccountConfirmer:
 
     async def confirm_all(self, provider: LoginProvider) -> None:
         """Revalidate every account of the provider once, then check the provider's settings."""
-        self._failures = []
+        self._failures, self._client_refusal, self._has_confirmed = [], None, False
         account_ids = iter(list(self.replica.state.external_accounts))
         async with trio.open_nursery() as nursery:
             for _ in range(THREADS_PER_LANE):
                 nursery.start_soon(self._work, provider, account_ids)
         try:
+            if self._client_refusal and not self._has_confirmed:
+                raise self._client_refusal
             await self.calls.call(provider, "confirm", lambda each: each.check())
             self._alarms = ()
         except ProviderError as error:
@@ -91,8 +96,10 @@ class AccountConfirmer:
                 with suppress(RefusedError, Unavailable):  # The next round does it.
                     await self._confirm(provider, row)
                 self._failures.clear()
+                self._has_confirmed = True
             except ProviderError as error:
                 log.debug("account 1a%d is not confirmed: %s", number, error)
+                self._client_refusal = error if isinstance(error, ClientRefusedError) else self._client_refusal
                 self._failures += [error] if error.step in ("connection", "certificate", "bind") else []
 
     async def _confirm(self, provider: LoginProvider, row: ExternalAccount) -> None:

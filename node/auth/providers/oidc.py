@@ -21,7 +21,14 @@ from node.auth.providers.oauth import (
     code_grant,
     is_on_loopback,
 )
-from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
+from node.auth.providers.provider import (
+    ClientRefusedError,
+    LoginRefused,
+    ProviderError,
+    ProviderIdentity,
+    ProviderUser,
+    Redirect,
+)
 
 USER, GROUP = "oidc_user", "oidc_group"
 """The values of `ProviderIdentity.type` for this provider."""
@@ -119,12 +126,11 @@ class Oidc:
         self._client = OAuthClient(settings.certificate_authority, is_local=is_on_loopback(settings.issuer))
 
     def check(self) -> None:
-        """Test the settings: fetch the signing keys, and try to redeem a dummy code. Raises ProviderError.
+        """Test the issuer by fetching its signing keys. Raises ProviderError.
 
-        Providers check the client's id and secret before the code, so this reveals wrong credentials.
+        Only a login proves the client's id and secret: Authentik and Gitea answer a made-up request as a wrong secret.
         """
         self._keys()
-        self._request_tokens(code_grant(Redirect("https://corral.invalid/", "", "", "check" * 9), "check"))
 
     def login_url(self, redirect: Redirect) -> str:
         found, settings = self._discovery, self._settings
@@ -186,13 +192,14 @@ class Oidc:
         else:
             form = form | {"client_id": client_id, "client_secret": self._secret}
             response = self._client.ask(found.token_endpoint, form=form)
-        tokens = response.read(Tokens, "token", (200, 400, 401, 403))
-        if tokens.error in ("invalid_client", "unauthorized_client"):
-            raise ProviderError("token", f"{tokens.problem}: check the client's id and secret")
-        return tokens
+        return response.read(Tokens, "token", (200, 400, 401, 403))
 
     def _require_tokens(self, form: dict[str, str]) -> Tokens:
         tokens = self._request_tokens(form)
+        if tokens.error in ("invalid_client", "unauthorized_client"):
+            raise ClientRefusedError(
+                "token", f"{tokens.problem}: check the client's id and secret, and its redirect URI"
+            )
         if tokens.error == "invalid_grant":
             raise LoginRefused(f"the provider says {tokens.problem}")
         if not tokens.access_token:

@@ -22,6 +22,10 @@ class ProviderError(Exception):
         """The user's new OAuth token, if `Provider.confirm` had spent the old token before it failed."""
 
 
+class ClientRefusedError(ProviderError):
+    """The provider blames Corral's OAuth client. Gitea also does that for one user's expired refresh token."""
+
+
 class LoginRefused(Exception):
     """The provider does not know the user, or rejects the login. The message is for administrators only."""
 

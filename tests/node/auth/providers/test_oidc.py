@@ -26,7 +26,8 @@ from tests.node.api.client import Client
 
 pytestmark = pytest.mark.tier(2)
 
-REDIRECT = Redirect("https://corral.example/v1/login/callback", "state", "nonce", "v" * 43)
+CALLBACK = "https://corral.example/v1/login/callback"
+REDIRECT = Redirect(CALLBACK, "state", "nonce", "v" * 43)
 KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
 
 
@@ -46,8 +47,12 @@ class Liar:
     keys: list[dict[str, Any]] = field(default_factory=lambda: [{"kty": "unknown"}, public(KEY)])
     signer: tuple[Any, str] = (KEY, "ES256")
     asked: dict[str, str] = field(default_factory=dict)
+    foreign_redirect_error: str = "invalid_client"
+    """Authentik and Gitea check the redirect URI before the code, and blame the client for it."""
 
     def reply(self, path: str, fields: dict[str, str], authorization: str) -> Reply:
+        if path == "/token" and fields.get("redirect_uri", CALLBACK) != CALLBACK:
+            return 400, {"error": self.foreign_redirect_error}, {}
         if path == "/token":
             self.asked, now = fields, int(time.time())
             honest = {"iss": self.issuer, "aud": CLIENT, "sub": "17", "nonce": "nonce", "iat": now, "exp": now + 60}
@@ -161,7 +166,8 @@ def test_a_private_key_in_the_key_set_is_not_loaded(oidc: Oidc, liar: Liar) -> N
         oidc.finish(REDIRECT, "code")
 
 
-async def test_a_rotated_refresh_token_outlasts_a_failed_confirmation(liar: Liar) -> None:
+async def logged_in(liar):
+    """Return the state with one account of the provider, and what is needed to confirm it."""
     replica = FakeReplica()
     replica.apply(msgspec.structs.replace(admit(1), seal_key=public_of(PRIVATE)))
     root = Client(replica, is_local=True)
@@ -173,9 +179,31 @@ async def test_a_rotated_refresh_token_outlasts_a_failed_confirmation(liar: Liar
     who, secret = stored_identity(person.identity), await calls.seal_token(provider.realm, person)
     login = AdmitPerson(uuid="u", provider_id=provider.id, identity=who, secret=secret, valid_ms=1000, sets_up=True)
     account_id, confirmer = replica.apply(login).id, AccountConfirmer(ME, replica, calls, replica.now_ms)
+    return replica, calls, provider, account_id, confirmer
 
+
+async def test_a_rotated_refresh_token_outlasts_a_failed_confirmation(liar: Liar) -> None:
+    replica, calls, provider, account_id, confirmer = await logged_in(liar)
     liar.tokens, liar.discovery = {"refresh_token": "next"}, {"userinfo_endpoint": "http://127.0.0.1:1/"}
     await confirmer.confirm_all(provider)
     liar.tokens, liar.discovery = {"refresh_token": None}, {}
     await confirmer.confirm_all(provider)
     assert calls.token_of(replica.state.external_accounts[account_id]) == "next"
+
+
+@pytest.mark.parametrize("error", ["invalid_client", "unauthorized_client"], ids=["Authentik", "Gitea"])
+def test_right_settings_pass_at_a_provider_that_checks_the_redirect_uri_first(oidc, liar, error):
+    liar.foreign_redirect_error = error
+    oidc.check()
+    assert oidc.finish(REDIRECT, "code").identity.id == "17"
+
+
+async def test_client_secret_that_the_provider_no_longer_takes_is_an_alarm(liar):
+    _, _, provider, _, confirmer = await logged_in(liar)
+    liar.tokens = {"error": "invalid_client"}
+    await confirmer.confirm_all(provider)
+    [alarm] = confirmer.part.alarms()
+    assert "the client's id and secret" in alarm
+    liar.tokens = {}
+    await confirmer.confirm_all(provider)
+    assert not confirmer.part.alarms()
