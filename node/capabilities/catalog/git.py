@@ -108,9 +108,8 @@ class Git:
         return " ".join((self._folder / "known_hosts").read_text().split()[1:3]) if self._job.ssh_key else ""
 
     def find_head(self) -> str:
-        """Create the bare repository, and ask the server for the id of the branch's head. Raises GitError."""
+        """Ask the server for the id of the branch's head, and create a bare repository for it. Raises GitError."""
         job = self._job
-        self.run("init", "--quiet", "--bare", "--template=")
         listed = self.run("ls-remote", "--", job.url, self._ref, timeout=job.limits.answer_timeout)
         lines = listed.decode(errors="replace").splitlines()
         latest = next((line.split()[0] for line in lines if line.endswith(f"\t{self._ref}")), None)
@@ -118,6 +117,8 @@ class Git:
             raise GitError(
                 f"the repository has no {f'branch {job.branch}' if job.branch else 'default branch: name one'}"
             )
+        object_format = "sha256" if len(latest) == 64 else "sha1"
+        self.run("init", "--quiet", "--bare", "--template=", f"--object-format={object_format}")
         return latest
 
     def fetch_head(self) -> str:

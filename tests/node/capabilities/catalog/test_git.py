@@ -192,3 +192,12 @@ def test_only_abandoned_scratch_folders_are_deleted(tmp_path: Path) -> None:
         os.utime(tmp_path / name, (0, 0), follow_symlinks=False)
     scratch_folder(tmp_path).cleanup()
     assert {path.parent.name for path in tmp_path.glob("*/key")} - {"corral-git-link"} == {"corral-git-busy", "other"}
+
+
+async def test_repository_with_sha256_ids_is_fetched(tmp_path):
+    repository = GitRepository(tmp_path / "git")
+    repository.git("init", "--quiet", "--initial-branch=main", "--object-format=sha256")
+    commit = repository.commit(template_files("blog"))
+    with repository.daemon() as url:
+        result = await fetch(tmp_path, url)
+    assert (result.error, result.commit, len(commit), result.templates) == ("", commit, 64, 1)
