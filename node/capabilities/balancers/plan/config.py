@@ -17,6 +17,7 @@ import msgspec
 from dns.zone import is_address
 from node.capabilities.balancers.plan import edge
 from node.capabilities.balancers.plan.layout import (
+    API_BACKEND,
     CLOSED,
     TO_HTTPS,
     UNKNOWN_NAME,
@@ -33,6 +34,8 @@ from node.state.traffic.certificates import ServedCertificate, sni_filter
 
 CONNECT_TIMEOUT = 2
 """Seconds that HAProxy waits for a connection to a target before it tries another."""
+API_TIMEOUT = "31m"
+"""How long HAProxy waits for a response of Corral's API, whose webhooks may wait 30 minutes for a redeploy."""
 _GLOBAL = """\
 global
     default-path config
@@ -92,7 +95,7 @@ _RELAY = """\
 backend to_relay_{port}
     mode http
     option http-server-close
-    server relay abns@corral-relay-{port} send-proxy-v2 no-ssl no-check maxconn 0
+    server relay abns@corral-relay-{port} send-proxy-v2 no-ssl no-check maxconn 0{timeouts}
 frontend relay_{port}
     mode http
     option http-server-close
@@ -188,7 +191,9 @@ def _frontend(
     if listener.is_http and "maxconn" not in layout.custom_global:
         detour = f"    use_backend to_relay_{listener.port} unless may_repeat || {{ stopping }}"
         yield from _routing(listener.routes, maps, detour)
-        yield _RELAY.format(port=listener.port)
+        api_routes = (route for route in listener.routes if route.backend == API_BACKEND)
+        timeouts = (f"\n    http-request set-timeout server {API_TIMEOUT} if {_condition(each)}" for each in api_routes)
+        yield _RELAY.format(port=listener.port, timeouts="".join(timeouts))
         yield from edge.render_log(layout)
     yield from _routing(listener.routes, maps)
 
@@ -246,6 +251,8 @@ def _condition(route: HostRoute) -> str:
 def _backend(backend: Backend, layout: BalancerLayout, maps: dict[str, str]) -> Iterator[str]:
     yield f"backend {backend.name}"
     yield f"    mode {'http' if backend.is_http else 'tcp'}"
+    if backend.name == API_BACKEND:
+        yield f"    timeout server {API_TIMEOUT}"
     yield from edge.render_options(backend, layout, partial(_add_file, maps, kind="list"))
     if backend.is_http and layout.stickiness is not None:
         yield f"    cookie {_cookie(layout.stickiness)} dynamic"

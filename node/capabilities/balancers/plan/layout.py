@@ -35,6 +35,8 @@ TO_HTTPS, UNKNOWN_NAME = "to_https", "unknown_name"
 """The names of two backends without servers: one redirects to HTTPS, the other answers unknown hosts with 404."""
 CLOSED = "closed"
 """The name of the backend that refuses the requests of a route whose options are ambiguous or invalid."""
+API_BACKEND = "corral_api"
+"""The name of the backend that leads to this host's daemon."""
 _HOSTNAME = re.compile(r"(\*?[a-z0-9_.-]+|[a-z0-9_.-]+\*)?")
 _SEPARATORS = re.compile(r"([/\\]|;[^/]*)+")
 
@@ -153,7 +155,7 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
 
 def _with_api(layout: BalancerLayout, name: str) -> BalancerLayout:
     """Send all requests for `name` to this host's daemon, which itself redirects plain HTTP (node.api.api_domain)."""
-    backend = Backend("corral_api", True, (), (ExternalServer(NAMESERVER_ADDRESS, METADATA_PORT, send_proxy=True),))
+    backend = Backend(API_BACKEND, True, (), (ExternalServer(NAMESERVER_ADDRESS, METADATA_PORT, send_proxy=True),))
     listeners = (replace(each, routes=(HostRoute(name, "", backend.name), *each.routes)) for each in layout.listeners)
     return replace(layout, listeners=tuple(listeners), backends=(*layout.backends, backend))
 

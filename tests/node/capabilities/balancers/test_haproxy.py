@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from node.capabilities.balancers.files import CANDIDATE, HaproxyFiles
 from node.capabilities.balancers.haproxy import Haproxy
-from node.capabilities.balancers.plan.layout import BalancerLayout
+from node.capabilities.balancers.plan.layout import BalancerLayout, HostRoute
 from node.capabilities.balancers.plan.status import mark_failing_targets
 from node.capabilities.balancers.plan.targets import TargetFinder
 from node.capabilities.domains.acme import keys
@@ -614,3 +614,30 @@ async def test_backends_count_the_errors_of_targets_and_of_the_balancer_itself()
         assert await rig.who("/", "2.test") == "502"
         await rig.wait_for_counts(errors=4)
         assert [each.errors for each in (await rig.haproxy.backends()).values() if each.service_id == 2] == [2]
+
+
+async def test_webhook_under_the_domain_of_the_api_may_wait_longer_than_other_requests():
+    async with rigged() as rig:
+        state = balancing(THREE, rig.rule(1), is_built_in=True, custom_defaults="timeout server 100ms")
+        environments = {id: replace(row, api_domain="api.test") for id, row in state.environments.items()}
+        layout, finder = rig.plan(state := replace(state, environments=environments))
+        api = layout.backends[-1]
+        api = replace(api, external=(replace(api.external[0], address=A, port=rig.target_port, send_proxy=False),))
+        routes = (*layout.listeners[0].routes[:1], HostRoute("a.test", "", "other"))
+        listener = replace(layout.listeners[0], routes=routes)
+        layout = replace(layout, listeners=(listener,), backends=(api, replace(api, name="other")))
+        rig.plan = lambda state: (layout, finder)
+        await rig.start(state)
+
+        async def post(host):
+            async with await trio.open_tcp_stream("127.0.0.1", rig.ports[80]) as stream:
+                await stream.send_all(f"POST /slow HTTP/1.1\r\nhost: {host}\r\n\r\n".encode())
+                statuses[host] = int((await stream.receive_some()).split()[1])
+
+        statuses = {}
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(post, "api.test")
+            await post("a.test")
+            await trio.sleep(0.3)
+            rig.release.set()
+        assert statuses == {"a.test": 504, "api.test": 200}
