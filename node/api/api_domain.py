@@ -92,7 +92,14 @@ class ApiDomainServer:
             return write_host_cookies(await to.handle(request))
 
         return ConnectionPool(
-            handle, HttpLimits(), to.upgrade, to.tunnel, relays=to.relay, gate=self._refuse, rewrite=read_host_cookies
+            handle,
+            HttpLimits(),
+            to.upgrade,
+            to.tunnel,
+            relays=to.relay,
+            gate=self._refuse,
+            rewrite=read_host_cookies,
+            ignores_body=to.ignores_body,
         )
 
     def _domain(self) -> str | None:

@@ -73,7 +73,7 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrator
         PathRoute("/v1/container-proxy", tunnel=container_proxy),
         PathRoute("/r", relay=orchestrators),
         PathRoute("/v1-catalog", _catalog(api)),
-        PathRoute(WEBHOOKS, api.webhooks.handle),
+        PathRoute(WEBHOOKS, api.webhooks.handle, ignores_body=True),
         PathRoute("/metrics", _metrics(api)),
         PathRoute("/static", handle_asset),
         PathRoute(DOWNLOADS, handle_download),

@@ -70,6 +70,7 @@ def api_part(
             upgrader=routes.upgrade,
             tunneller=routes.tunnel,
             relays=routes.relay,
+            ignores_body=routes.ignores_body,
             contexts=contexts,
             client_issuer=lambda: client_issuer(context.replica.state),
             gate=gate,

@@ -21,6 +21,8 @@ class HttpLimits:
 
     head_bytes: int = 32 * KIB
     body_bytes: int = 1024 * KIB
+    ignored_body_bytes: int = 32 * 1024 * KIB
+    """The limit for a body that is read and discarded. GitHub's webhooks have up to 25 MB."""
     buffered_bytes: int = 32 * 1024 * KIB
     """Total size of buffered request bodies per listener.  Bodies are read before the client is authenticated."""
     answered_bytes: int = 256 * 1024 * KIB

@@ -28,6 +28,8 @@ class PathRoute:
     """Takes over whole connections, websockets included."""
     relay: Relay | None = None
     """Takes over the connection before the request body is read."""
+    ignores_body: bool = False
+    """Whether the server discards the request body, which may then be larger."""
 
 
 class Routes:
@@ -63,3 +65,7 @@ class Routes:
     def relay(self, request: Request) -> Relay | None:
         """Return the relay handler of the request's route, or None."""
         return self.find(request.path).relay
+
+    def ignores_body(self, request: Request) -> bool:
+        """Return whether the request's route has no use for a body."""
+        return self.find(request.path).ignores_body

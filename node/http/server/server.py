@@ -84,6 +84,7 @@ async def serve(
     client_issuer: ClientIssuer = lambda: None,
     gate: Gate | None = None,
     rewrite: Callable[[Request], Request] = lambda request: request,
+    ignores_body: Callable[[Request], bool] = lambda request: False,
     stop: trio.Event | None = None,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -94,7 +95,8 @@ async def serve(
     `contexts`, TCP connections may use TLS.  The listeners are always closed.  Cancelling ends everything at once.
 
     `gate` may refuse a request before its body is read. `client_issuer` returns the CA of client certificates.
-    `rewrite` may replace a request that has passed the gate, before the other hooks see it.
+    `rewrite` may replace a request that has passed the gate, before the other hooks see it. `ignores_body` selects
+    the requests whose body is discarded.
     """
     bounds = limits or HttpLimits()
     pools = [
@@ -108,6 +110,7 @@ async def serve(
             client_issuer=client_issuer,
             gate=gate,
             rewrite=rewrite,
+            ignores_body=ignores_body,
         )
         for _ in listeners
     ]
@@ -157,6 +160,7 @@ class ConnectionPool:
         client_issuer: ClientIssuer = lambda: None,
         gate: Gate | None = None,
         rewrite: Callable[[Request], Request] = lambda request: request,
+        ignores_body: Callable[[Request], bool] = lambda request: False,
     ) -> None:
         self.handler = handler
         self.limits = limits
@@ -167,6 +171,7 @@ class ConnectionPool:
         self.client_issuer = client_issuer
         self.gate = gate
         self.rewrite = rewrite
+        self.ignores_body = ignores_body
         self.stopping = False
         self.buffered = 0
         """The total size of the request bodies that are held in memory."""
@@ -364,7 +369,7 @@ class _Connection:
         self._relay = None if self._pool.relays is None else self._pool.relays(request)
         if self._head.length == 0 or self._relay is not None:
             return request
-        return replace(request, body=await self._read_body(self._head))
+        return replace(request, body=await self._read_body(self._head, discards=self._pool.ignores_body(request)))
 
     async def _read_head(self) -> RequestHead | None:
         """Read the rest of a head; return None if the client is gone."""
@@ -448,19 +453,20 @@ class _Connection:
             context, issuer = await self._pool.contexts(), self._pool.client_issuer()
             self._stream = await TlsStream.accept(self._stream, begun, context, self._pool.turns, issuer)
 
-    async def _read_body(self, head: RequestHead) -> bytes:
-        limit = self._limits.body_bytes
+    async def _read_body(self, head: RequestHead, *, discards: bool) -> bytes:
+        limit = self._limits.ignored_body_bytes if discards else self._limits.body_bytes
         if (head.length or 0) > limit:
             raise _too_large(limit)
         if head.waits_for_continue and not self._parser.buffered:
             await self._send(render_head(100))
-        body = bytearray()
+        body, size = bytearray(), 0
         with self._waiting(WaitingFor.BODY, self._limits.body_timeout, _Refused(_BODY_LATE)):
             while True:
                 piece = self._parser.take_body()
-                body += piece
-                self._reserve_buffer(len(piece))
-                if len(body) > limit:
+                if not discards:
+                    body += piece
+                    self._reserve_buffer(len(piece))
+                if (size := size + len(piece)) > limit:
                     raise _too_large(limit)
                 if self._parser.is_complete:
                     return bytes(body)
