@@ -16,13 +16,14 @@ if TYPE_CHECKING:
 STDIN_HELP = "Read the password from a line of standard input."
 
 
-def read_password(prompt: str, *, from_stdin: bool, is_new: bool = False) -> str:
+def read_password(prompt: str, *, from_stdin: bool, is_new: bool = False, is_multiline: bool = False) -> str:
     """Prompt for a password, or with `from_stdin` read it from one line of standard input.
 
-    With `is_new`, the prompt asks twice. Raises CliError if the password is empty or there is no terminal to prompt on.
+    With `is_multiline`, all of the input is the password, as with `docker login`. With `is_new`, the prompt asks twice.
+    Raises CliError if the password is empty or there is no terminal to prompt on.
     """
     if from_stdin:
-        password = sys.stdin.readline().rstrip("\r\n")
+        password = (sys.stdin.read() if is_multiline else sys.stdin.readline()).rstrip("\r\n")
     elif sys.stdin.isatty():
         password = click.prompt(prompt, hide_input=True, confirmation_prompt=is_new, err=True)
     else:

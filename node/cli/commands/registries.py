@@ -10,7 +10,7 @@ from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.passwords import STDIN_HELP, read_password
+from node.cli.passwords import read_password
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
@@ -55,11 +55,12 @@ def _find(session: ApiSession, text: str) -> NamedRow:
     examples=(
         "node registry add quay.io --username ann",
         "node registry add docker.io --username ann --password-stdin < password",
+        "node registry add europe-docker.pkg.dev --username _json_key --password-stdin < key.json",
     ),
 )
 @click.argument("host")
 @click.option("--username", "-u", required=True, metavar="NAME", help="User name at the registry.")
-@click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
+@click.option("--password-stdin", is_flag=True, help="Read all of standard input as the password.")
 @click.option(
     "--email", default=NO_EMAIL, metavar="ADDRESS", help="Email address, for old registries that require one."
 )
@@ -74,7 +75,9 @@ def add(session: ApiSession, host: str, username: str, password_stdin: bool, ema
     """
     address = _read_host(host)
     found = next((row for row in _rows(session) if row["serverAddress"] == address), None)
-    password = read_password(f"Password of {clean(username)} at {address}", from_stdin=password_stdin)
+    password = read_password(
+        f"Password of {clean(username)} at {address}", from_stdin=password_stdin, is_multiline=True
+    )
     known = next((row for row in found["logins"] if row["publicValue"] == username), None) if found else None
     if known is not None:
         made = session.client.put(session.path("login", known["id"]), {"secretValue": password})

@@ -1,10 +1,13 @@
 """Logins at registries and certificates by typing: nothing secret on the screen or in the state."""
 
+import json
 from pathlib import Path
 
 import pytest
 
-from tests.fakes.sealed import certificate, give_key
+from node.model.sealing import open_secret
+from node.model.secret_purposes import password_purpose
+from tests.fakes.sealed import PRIVATE, certificate, give_key
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_access_control import pipe
@@ -102,3 +105,11 @@ def test_key_of_another_certificate_is_refused_by_the_words_of_the_api(
     assert (result.code, "belongs to another certificate" in result.err) == (1, True), result.err
     (tmp_path / "cert").write_bytes(b"\x30\x82\xff")
     assert "is no PEM file" in typed("certificate", "add", "www", *words).err
+
+
+def test_password_from_standard_input_may_have_several_lines(sealing, typed, monkeypatch):
+    key = json.dumps({"type": "service_account", "private_key": "line\n" * 400}, indent=2)
+    pipe(monkeypatch, f"{key}\r\n")
+    assert typed("registry", "add", "gcr.io", "--username", "_json_key", "--password-stdin").code == 0
+    (row,) = sealing.replica.state.registry_credentials.values()
+    assert open_secret(PRIVATE, row.secret, password_purpose("gcr.io")) == key
