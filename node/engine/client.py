@@ -1,10 +1,12 @@
-"""Where Docker listens, and a client for a few blocking calls, outside the Engine."""
+"""Where Docker listens, which version of its API Corral speaks, and a client for blocking calls outside the Engine."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
+from typing import Any
 
 import docker
 import docker.errors
+from docker.constants import MINIMUM_DOCKER_API_VERSION
 
 from node.engine.errors import engine_error
 from node.installation.container import DOCKER_SOCKET, on_host
@@ -17,13 +19,41 @@ when Docker restarts with live-restore.
 """
 CALL_TIMEOUT = 120
 """Seconds that the client waits for Docker to respond to a call."""
+NEWEST_API = "1.45"
+"""The newest version of the Engine API that Corral asks for. Later ones remove fields from responses."""
+
+
+def fetch_version(url: str, timeout: int = CALL_TIMEOUT) -> Mapping[str, Any]:
+    """Request the version without an API version in the path, which every engine answers."""
+    with closing(docker.APIClient(base_url=url, version=MINIMUM_DOCKER_API_VERSION, timeout=timeout)) as client:
+        response: Mapping[str, Any] = client.version(api_version=False)
+        return response
+
+
+def choose_api(response: Mapping[str, Any]) -> str:
+    """Return the Docker API version to use, given the engine's `response` to `GET /version`.
+
+    This is the newest version that both the engine and Corral support. If they have none in common because
+    the engine is too new, it is the engine's oldest version: what Corral uses has hardly changed since 1.24.
+    """
+    newest = min(str(response["ApiVersion"]), NEWEST_API, key=_parts)
+    return max(newest, str(response.get("MinAPIVersion") or newest), key=_parts)
+
+
+def _parts(version: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in version.split("."))
+
+
+def new_client(url: str, timeout: int = CALL_TIMEOUT) -> docker.APIClient:
+    """Return a client that speaks the version that `choose_api` picks for the engine at `url`."""
+    return docker.APIClient(base_url=url, version=choose_api(fetch_version(url, timeout)), timeout=timeout)
 
 
 @contextmanager
 def open_docker(url: str = DEFAULT_URL) -> Iterator[docker.APIClient]:
     """Yield a client; its errors become EngineError."""
     try:
-        with closing(docker.APIClient(base_url=url, version="auto", timeout=CALL_TIMEOUT)) as client:
+        with closing(new_client(url)) as client:
             yield client
     except (docker.errors.DockerException, OSError) as error:
         raise engine_error(error) from error

@@ -11,20 +11,19 @@ import logging
 import math
 import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, closing, suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import docker
 import docker.errors
 import trio
-from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERSION
 from docker.transport.unixconn import UnixHTTPConnection
 from msgspec.structs import replace
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.cgroups import Cgroups
-from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
+from node.engine.client import DEFAULT_URL, fetch_version, new_client
 from node.engine.creating import create_container
 from node.engine.data_folders import find_folders, measure_fullest
 from node.engine.errors import engine_error
@@ -655,8 +654,7 @@ class DockerEngine:
         try:
             client = self._client
             if client is None:
-                version = choose_api(_fetch_version(self._url))
-                client = docker.APIClient(base_url=self._url, version=version, timeout=CALL_TIMEOUT)
+                client = new_client(self._url)
                 client.trust_env = False  # Else each call looks for proxies and for a .netrc.
                 self._client = client
             return call(client)
@@ -705,31 +703,10 @@ def _version(client: docker.APIClient) -> EngineVersion:
     )
 
 
-def _fetch_version(url: str) -> Mapping[str, Any]:
-    """Request the version without an API version in the path, which every engine answers."""
-    with closing(docker.APIClient(base_url=url, version=MINIMUM_DOCKER_API_VERSION, timeout=CALL_TIMEOUT)) as client:
-        response: Mapping[str, Any] = client.version(api_version=False)
-        return response
-
-
-def choose_api(response: Mapping[str, Any]) -> str:
-    """Return the Docker API version to use, given the engine's `response` to `GET /version`.
-
-    This is the newest version that both the engine and the client library support. If they have none in common because
-    the engine is too new, it is the engine's oldest version: what Corral uses has hardly changed since 1.24.
-    """
-    newest = min(str(response["ApiVersion"]), DEFAULT_DOCKER_API_VERSION, key=_parts)
-    return max(newest, str(response.get("MinAPIVersion") or newest), key=_parts)
-
-
-def _parts(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split("."))
-
-
 def _version_of_old(url: str) -> EngineVersion:
     """Return the version of an engine that the client library refuses."""
     try:
-        response = _fetch_version(url)
+        response = fetch_version(url)
         version, api = str(response["Version"]), str(response["ApiVersion"])
         return EngineVersion(version=version, api=api, kernel="", os="", cpus=0, memory_bytes=0)
     except Exception as error:

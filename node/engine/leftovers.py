@@ -13,7 +13,7 @@ import docker
 import docker.errors
 import msgspec
 
-from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
+from node.engine.client import DEFAULT_URL, new_client
 from node.engine.errors import engine_error
 from node.engine.inspecting import parse_created_container
 from node.engine.own_containers import ROLE_LABEL
@@ -45,7 +45,7 @@ NO_LEFTOVERS = EngineLeftovers({}, (), (), ())
 def find_in_engine(url: str = DEFAULT_URL) -> EngineLeftovers:
     """Return the leftovers in Docker; none if Docker is down or too old, which the pre-flight check reports."""
     try:
-        with closing(docker.APIClient(base_url=url, version="auto", timeout=LIST_TIMEOUT)) as client:
+        with closing(new_client(url, LIST_TIMEOUT)) as client:
             ours = {"label": [CLUSTER_LABEL]}
             rows = [row for row in client.containers(all=True, filters=ours) if _is_ours(row)]
             rows += client.containers(all=True, filters={"label": [MOVE_LABEL, f"{ROLE_LABEL}={HELPER_ROLE}"]})
@@ -65,7 +65,7 @@ def find_in_engine(url: str = DEFAULT_URL) -> EngineLeftovers:
 
 def remove_from_engine(found: EngineLeftovers, url: str = DEFAULT_URL) -> None:
     """Stop and remove what was found, but no volumes; EngineError says what is still there."""
-    with closing(docker.APIClient(base_url=url, version="auto", timeout=CALL_TIMEOUT)) as client:
+    with closing(new_client(url)) as client:
         with ThreadPoolExecutor(PARALLEL_REMOVALS) as threads:
             failed = list(filter(None, threads.map(lambda each: _remove(client, each), found.containers)))
         if failed:

@@ -4,6 +4,7 @@ import json
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
@@ -14,13 +15,15 @@ import docker
 import msgspec
 import pytest
 import trio
-from docker.constants import DEFAULT_DOCKER_API_VERSION as NEWEST
 from msgspec.structs import FieldInfo
 
-from node.engine.dockerd import STOPS_AT_ONCE, DockerEngine, choose_api
+from node.capabilities.orchestrators.swarm.docker_api import DockerSwarm
+from node.engine.client import NEWEST_API as NEWEST, choose_api, open_docker
+from node.engine.dockerd import STOPS_AT_ONCE, DockerEngine
 from node.engine.inspecting import parse_created_container
 from node.engine.job_stops import JobStops
 from node.engine.networks import MTU_OPTION
+from node.engine.raw import connect_raw
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
 from node.state.jobs import START_ONCE
@@ -567,3 +570,25 @@ async def test_volumes_of_the_image_count_as_anonymous_unless_they_are_mounted(e
     with pytest.raises(EngineError, match="use named volumes"):
         await engine.create(ContainerSpec(name="a", launch=launch()))
     await engine.create(ContainerSpec(name="a", launch=launch(data_volumes=("db:/data0",))))
+
+
+@pytest.mark.tier(2)
+def test_calls_outside_the_engine_speak_no_newer_api_than_it_does(tmp_path, monkeypatch):
+    monkeypatch.setattr(OldEngine, "versions", {"Version": "99.0", "ApiVersion": "1.99", "MinAPIVersion": "1.44"})
+    with ThreadingUnixStreamServer(str(tmp_path / "docker.sock"), OldEngine) as server:
+        Thread(target=server.handle_request).start()
+        with open_docker(f"unix://{tmp_path}/docker.sock") as client:
+            assert client.api_version == NEWEST
+
+
+@pytest.mark.tier(2)
+async def test_requests_about_the_swarm_speak_no_newer_api_than_the_engine_does(tmp_path, monkeypatch):
+    paths = []
+    monkeypatch.setattr(OldEngine, "versions", {"Version": "99.0", "ApiVersion": "1.99", "MinAPIVersion": "1.44"})
+    monkeypatch.setattr(OldEngine, "log_request", lambda self, status: paths.append(self.path))
+    with ThreadingUnixStreamServer(str(tmp_path / "docker.sock"), OldEngine) as server:
+        Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
+        with pytest.raises(EngineError, match="too old or new"):
+            await DockerSwarm(partial(connect_raw, f"unix://{tmp_path}/docker.sock")).has_bridge()
+        server.shutdown()
+    assert paths[-1] == f"/v{NEWEST}/networks"

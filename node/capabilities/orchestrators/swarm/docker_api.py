@@ -21,6 +21,7 @@ from node.capabilities.orchestrators.swarm.model import (
     SwarmNode,
     with_port,
 )
+from node.engine.client import choose_api
 from node.engine.errors import without_ids
 from node.engine.processes import abort_starting_execs
 from node.http.connection import ResponseReader
@@ -44,6 +45,7 @@ class DockerSwarm:
 
     def __init__(self, connect: Callable[[], AbstractAsyncContextManager[Connection]]) -> None:
         self._connect = connect
+        self._api_version = ""
 
     async def local(self) -> LocalSwarm:
         """Return this Docker daemon's own view of its swarm membership, from `docker info`."""
@@ -160,6 +162,14 @@ class DockerSwarm:
             await self._call("DELETE", BRIDGE)
 
     async def _call(self, method: str, target: str, body: object = None) -> Any:
+        try:
+            self._api_version = self._api_version or choose_api(await self._request("GET", "/version"))
+            return await self._request(method, f"/v{self._api_version}{target}", body)
+        except EngineError:
+            self._api_version = ""  # Another release of Docker may have started.
+            raise
+
+    async def _request(self, method: str, target: str, body: object = None) -> Any:
         content = b"" if body is None else json.dumps(body).encode()
         headers = {"Host": "docker", "Content-Type": "application/json"}
         try:
