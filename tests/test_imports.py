@@ -36,7 +36,7 @@ HOMES = {
     "urllib.request": ("node/http/client.py",),
     "rich": ("node/cli/progress.py",),
     "docker": ("node/engine/",),
-    "libcloud": ("node/capabilities/clouds/ec2.py", "node/capabilities/domains/acme/dns_records.py"),
+    "libcloud": ("node/capabilities/clouds/aws.py", "node/capabilities/domains/acme/dns_records.py"),
     "pyroute2": ("node/network/overlay/",),
     "h11": ("node/http/",),
     "requests": ("node/engine/errors.py",),

@@ -7,13 +7,11 @@ demand IMDSv2 nor tag a security group in the request that creates it.
 import base64
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from types import SimpleNamespace
 from typing import Any, Literal
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, urlencode
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-from libcloud.common.aws import AWSRequestSignerAlgorithmV4
-
+from node.capabilities.clouds.aws import AwsSigner
 from node.capabilities.clouds.calls import CloudResponseError, page_numbers, resource_name, sanitize_errors, send
 from node.capabilities.clouds.cloud import TAG, CloudError, Ec2Settings, Instance, Offer, Offers, OpenPort
 
@@ -219,17 +217,13 @@ class Ec2:
         settings = self.settings
         if not settings.region.replace("-", "").isalnum():
             raise CloudError("a region has a name like us-east-1", is_refusal=True)
-        url = urlsplit(settings.endpoint or f"https://ec2.{settings.region}.amazonaws.com")
+        url = settings.endpoint or f"https://ec2.{settings.region}.amazonaws.com"
         body = urlencode([("Action", action), ("Version", VERSION), *_flat("", fields)], quote_via=quote)
-        headers = {"Host": url.netloc, "Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
+        headers = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
         if settings.session_token:
             headers["X-Amz-Security-Token"] = settings.session_token
-        scope = SimpleNamespace(service_name="ec2", driver=SimpleNamespace(region_name=settings.region))
-        signer: Any = AWSRequestSignerAlgorithmV4
-        _, headers = signer(settings.access_key, settings.secret_key, VERSION, scope).get_request_headers(
-            {}, headers, "POST", url.path or "/", body
-        )
-        status, text = send("POST", url.geturl(), headers, body.encode())
+        signer = AwsSigner("ec2", settings.region, settings.access_key, settings.secret_key)
+        status, text = send("POST", url, signer.sign("POST", url, headers, body), body.encode())
         try:
             response = fromstring(text)
         except ParseError:

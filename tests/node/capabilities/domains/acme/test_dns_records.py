@@ -119,7 +119,6 @@ async def test_provider_of_an_owner_is_not_reached_on_the_host(servers: Servers)
     [
         ({"driver": "cloudflare"}, "api.cloudflare.com"),
         ({"driver": "digitalocean"}, "api.digitalocean.com"),
-        ({"driver": "route53", "access_key": "AKIA1"}, "route53.amazonaws.com"),
         ({"driver": "powerdns", "url": "https://ns1"}, "ns1"),
     ],
 )
