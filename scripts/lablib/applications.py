@@ -84,7 +84,7 @@ RECIPES = {
         # The pattern selects the default theme, whose name differs between Debian's releases.
         ("wordpress", "?reverse-recommends(~n^wordpress$)~ntheme", "apache2", "libapache2-mod-php", "curl"),
         Image(
-            "wordpress:7.1-apache",
+            "wordpress:7-apache",
             layers=(),
             entrypoint=_ENTRYPOINT,
             command=("apache2-foreground",),

@@ -169,7 +169,7 @@ async def test_only_versions_known_to_have_the_same_major_are_ordinary_upgrades(
         ("mariadb", "11.4.5", ["11.4"], []),
         ("redis", "7.4.2", ["7.4"], []),
         ("vaultwarden", "1.34.1", ["1.37.4"], []),
-        ("wordpress", "6.8.1", [], ["7.1"]),
+        ("wordpress", "6.8.1", [], ["7.1", "7"]),
         ("registry", "2.8.3", [], ["3.1"]),
         ("uptime-kuma", "1.23.16", [], ["2"]),
         ("nextcloud", "31.0.6", [], []),
@@ -244,3 +244,14 @@ async def test_templates_for_swarm_are_listed_apart_and_make_no_stack_of_cattle(
     assert (version["name"], len(version["questions"])) == ("Swarm", 3)
     refused = await client.post("/v1/environments", {"name": "wiki", "externalId": version["externalId"]})
     assert (refused.status, refused.body["fieldName"]) == (422, "externalId")
+
+
+@pytest.mark.parametrize(
+    ("folder", "version", "minor", "major"), [("wordpress", "7.1", ["7"], []), ("gitea", "1.27", [], ["28"])]
+)
+async def test_stack_from_a_series_without_fixes_is_offered_the_current_one(
+    client, library, folder, version, minor, major
+):
+    library.add({path: text for path, text in LIBRARY.items() if f"/{folder}/" in path})
+    await installed(client, f"{folder}:1", version)
+    assert await offered(client) == [minor, major]

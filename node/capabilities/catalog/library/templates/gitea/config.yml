@@ -1,6 +1,6 @@
 name: Gitea
 description: Git repositories with issues and pull requests.
-version: "1.27"
+version: "28"
 category: Development
 maintainer: Corral
 projectURL: https://about.gitea.com
