@@ -18,6 +18,11 @@ from node.installation.releases import InstallError, install_release
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES = {"docker": "docker.io", "nft": "nftables", "iptables": "iptables"}
 """Maps each required program to the Debian or Ubuntu package that provides it."""
+DOCKER_PARTS = ("~n^docker-cli$!~v", "~n^docker-buildx$!~v")
+"""Apt patterns for the packages that Debian 13 has split off `docker.io`. They match nothing where those do not exist.
+
+`docker.io` only recommends them, and many cloud images install no recommended packages.
+"""
 
 
 def main() -> None:
@@ -64,19 +69,19 @@ def _install_packages() -> None:
     if missing and not has_apt:
         names = names.replace("docker.io", "Docker")
         raise InstallError(f"this host lacks: {names}", "install that with its package manager")
-    if missing and not _try_apt_install(missing):
+    if missing and not _try_apt_install(missing, DOCKER_PARTS if "docker.io" in missing else ()):
         raise InstallError(f"apt-get could not install {names}", f"apt-get install {names}")
     for name, use in (("restic", "backups"), ("rsync", "moves of volumes"), ("git", "catalogs")):
         if shutil.which(name, path=_search_path()) is None and not (has_apt and _try_apt_install([name])):
             _print_status(f"this host lacks {name}, which only {use} need: install that with its package manager")
 
 
-def _try_apt_install(missing: list[str]) -> bool:
+def _try_apt_install(missing: list[str], patterns: tuple[str, ...] = ()) -> bool:
     _print_status(f"installing {' '.join(missing)}")
     apt = ["apt-get", "-qq", "-o", "DPkg::Lock::Timeout=300"]
     variables = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "PATH": _search_path()}
     # One source that does not answer fails the update, but not the installation.
-    for words in (["update"], ["install", "--yes", *missing]):
+    for words in (["update"], ["install", "--yes", *missing, *patterns]):
         done = subprocess.run(
             [*apt, *words], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env=variables, check=False
         )

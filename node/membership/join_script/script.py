@@ -153,7 +153,8 @@ install_corral() (
 [ "$(id -u)" = 0 ] || fail 'only root can join a host' 'pipe this script into: sudo sh'
 
 docker version >/dev/null 2>&1 ||
-    fail 'no Docker engine answers on this host' 'install one (apt-get install docker.io), start it, and run this again'
+    fail 'no Docker engine answers on this host' \\
+        'apt-get install docker.io (on Debian 13 also docker-cli docker-buildx), start it, and run this again'
 
 place=${CORRAL_PLACE:-/opt/corral}
 corral=$(find_corral)

@@ -8,6 +8,7 @@ import shlex
 import textwrap
 from collections.abc import Mapping
 
+from node.installation.installer import DOCKER_PARTS
 from node.membership.join_script.script import render_join_command
 
 PATH = "/var/lib/corral-join.sh"
@@ -20,17 +21,16 @@ write_files:
     permissions: "0600"
     content: |
 """
-_START = """set -u
+_START = f"""set -u
 export DEBIAN_FRONTEND=noninteractive
-prepare() {
+prepare() {{
     missing=
-    command -v docker >/dev/null || missing="docker.io"
+    command -v docker >/dev/null || missing='docker.io {" ".join(DOCKER_PARTS)}'
     command -v nft >/dev/null || missing="$missing nftables"
     command -v curl >/dev/null || missing="$missing curl"
     python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
-    [ -z "$missing" ] || { apt-get update -q && apt-get install -qy $missing; } || return
-    command -v docker >/dev/null || apt-get install -qy docker-cli
-}
+    [ -z "$missing" ] || {{ apt-get update -q && apt-get install -qy $missing; }}
+}}
 """
 _JOIN = """for attempt in $(seq 40); do
     prepare && {line} && exit

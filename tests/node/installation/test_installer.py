@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from node.config import VERSION
+from node.installation import installer
 from node.installation.installer import PACKAGES, link_commands
 from node.installation.layout import InstallDir
 from node.installation.wheels import NAME, make_wheel
@@ -113,3 +114,13 @@ def test_script_is_clean_for_shellcheck() -> None:
     if shutil.which("shellcheck") is None:
         pytest.skip("shellcheck is not installed")
     subprocess.run(["shellcheck", INSTALL], check=True)
+
+
+def test_docker_is_installed_with_the_client_and_buildx_that_debian_13_has_apart(tmp_path, monkeypatch):
+    for name in ("nft", "iptables", "restic", "rsync", "git"):
+        program(tmp_path / name)
+    program(tmp_path / "apt-get", f'#!/bin/sh\necho "$@" >>{tmp_path}/asked')
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(installer, "SYSTEM_PATH", str(tmp_path))
+    installer._install_packages()
+    assert (tmp_path / "asked").read_text().endswith("--yes docker.io ~n^docker-cli$!~v ~n^docker-buildx$!~v\n")
