@@ -83,6 +83,19 @@ class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """How long to wait before the next attempt."""
 
 
+class SuggestDomainRenewal(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Record when the ACME server wants a domain's certificate to be renewed."""
+
+    SUBMITTED_BY = "host"
+    SINCE = 6
+
+    environment_id: int
+    name: str
+    revision: int
+    renew_at: int
+    """The suggested time, in epoch milliseconds."""
+
+
 class DropDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Delete the certificate of a domain that no service uses any more."""
 

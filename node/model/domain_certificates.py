@@ -16,7 +16,7 @@ from node.model.secrets import SealedSecret
 ORDER_MS = 180_000
 """The longest duration of a certificate order.  After it, the ordering host is assumed dead."""
 DnsDriver = Literal["cloudflare", "digitalocean", "powerdns", "route53"]
-"""The DNS services whose API Corral can use, by Libcloud's names."""
+"""The DNS services whose API Corral can use."""
 
 
 class DnsProvider(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -98,11 +98,17 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Like `orders`, but without the orders that are known to have failed."""
     challenge_record: Annotated[str, Since(5)] = ""
     """The name of the TXT record of the latest order with dns-01; empty if all have used http-01."""
+    suggested_renewal_at: Annotated[int, Since(6)] = 0
+    """When the ACME server wants this certificate to be renewed (ARI, RFC 9773); 0 if it has not said."""
 
     @property
     def renew_at(self) -> int:
-        """When renewal is due: after two thirds of the certificate's lifetime."""
-        return self.begins + (self.ends - self.begins) * 2 // 3
+        """When renewal is due: as the server suggests, else after two thirds of the certificate's lifetime.
+
+        A sixth of the lifetime is always left for failed attempts.
+        """
+        lifetime = self.ends - self.begins
+        return min(self.suggested_renewal_at or self.begins + lifetime * 2 // 3, self.ends - lifetime // 6)
 
     def is_being_ordered(self, now: int) -> bool:
         """Whether an order is open and began less than ORDER_MS ago."""

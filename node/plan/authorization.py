@@ -136,6 +136,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.StoreDomainCertificate: _check_own_domains,
     c.ClaimDomainOrder: _check_own_domains,
     c.ReportDomainProblem: _check_own_domains,
+    c.SuggestDomainRenewal: _check_own_domains,
     c.DropDomainCertificate: _check_own_domains,
 }
 """The check for each command that a host sends about itself."""

@@ -88,18 +88,25 @@ class FakeInternet(AcmeNetwork):
     """Names lead to `answers`; orders take `seconds` and end with `failure`, or with a certificate of 90 days."""
 
     def __init__(self, site: Site) -> None:
-        super().__init__(order=self._order)
+        super().__init__(order=self._order, renewal_times=self._renewal_times)
         self.site = site
         self.answers = {"192.0.2.1": True}
         self.failure: AcmeOutcome | None = None
         self.seconds = 5.0
         self.orders: list[int] = []
         self.checks = 0
+        self.suggested: dict[str, int] = {}
+        """The renewal information: a time by certificate chain."""
+        self.renewal_queries = 0
 
     async def check(self, name: str, token: str, thumbprint: str) -> Mapping[str, bool]:
         self.checks += 1
         await trio.sleep(0.1)
         return self.answers
+
+    async def _renewal_times(self, query):
+        self.renewal_queries += 1
+        return [self.suggested.get(each) for each in query.chains]
 
     async def _order(self, order: AcmeOrder) -> AcmeOutcome:
         self.orders.append(self.site.now_ms())

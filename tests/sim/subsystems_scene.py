@@ -110,6 +110,7 @@ def _domains(state: State) -> Choices:
         yield c.RemoveDnsProvider, {"id": provider.id}
     for row in state.domain_certificates.values():
         yield c.RenewDomainCertificate, domain
+        yield c.SuggestDomainRenewal, {"revision": row.revision, "renew_at": state.last_at, **domain}
         for kind in (c.ClaimDomainOrder, c.ReportDomainProblem, c.DropDomainCertificate):
             yield kind, {"revision": row.revision, **domain}
 

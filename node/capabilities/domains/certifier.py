@@ -7,6 +7,7 @@ provider's token, which are passed to a child process.
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from random import Random
 
 import msgspec
@@ -14,10 +15,16 @@ import trio
 
 from node.capabilities.domains import plan as plan
 from node.capabilities.domains.acme import keys
-from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome, DnsChallenge
+from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome, DnsChallenge, RenewalQuery
 from node.capabilities.domains.certificates import BadCertificate, describe
 from node.capabilities.domains.plan import CertificateDuty
-from node.commands import AddDomainIssuer, ClaimDomainOrder, DropDomainCertificate, StoreDomainCertificate
+from node.commands import (
+    AddDomainIssuer,
+    ClaimDomainOrder,
+    DropDomainCertificate,
+    StoreDomainCertificate,
+    SuggestDomainRenewal,
+)
 from node.model import DomainCertificate, DomainIssuer, RefusedError, SealedSecret, host_of_node
 from node.model.sealing import open_bytes, open_key, seal_secret
 from node.model.secret_purposes import domain_purpose, issuer_purpose
@@ -47,6 +54,8 @@ MAX_CHECKS = 16
 """Maximum number of domains that this host tests for reachability, or orders, at a time."""
 MAX_ORDERS = 2
 """Limit of concurrent orders; each runs in its own process."""
+MAX_RENEWAL_QUERIES = 100
+"""Maximum number of certificates about which one child process asks the ACME server."""
 STORE_TIMEOUT = 600.0
 """Seconds during which this host keeps trying to save a newly issued certificate in the cluster state.
 
@@ -103,9 +112,32 @@ class DomainCertifier:
         """Issue and renew certificates until cancelled."""
         task_status.started()
         async with trio.open_nursery() as nursery:
+            if self._internet is not None:
+                nursery.start_soon(self._follow_renewal_information, self._internet)
             while True:
                 wait = await self._reconcile(nursery) if self._replica.stale_since is None else RETRY
                 await self.wakeup.wait(at_most=wait, debounce=0.02, min_interval=0.5)
+
+    async def _follow_renewal_information(self, internet: AcmeNetwork) -> None:
+        """Ask the ACME server regularly when to renew. It brings the time forward before it revokes a certificate."""
+        offset = self._rng.randrange(plan.HOUR)  # So that not all clusters ask at once.
+        while True:
+            await trio.sleep((plan.RENEWAL_QUERY_MS - (self._now_ms() - offset) % plan.RENEWAL_QUERY_MS) / 1000)
+            rows = plan.pick_renewal_queries(self._replica.state, self._me, self._now_ms())
+            for start in range(0, len(rows), MAX_RENEWAL_QUERIES):
+                await self._record_renewal_times(rows[start : start + MAX_RENEWAL_QUERIES], internet)
+
+    async def _record_renewal_times(self, rows: list[DomainCertificate], internet: AcmeNetwork) -> None:
+        ca = self._replica.state.settings.get(CA_SETTING, "")
+        query = RenewalQuery(directory=rows[0].directory, ca=ca, chains=[row.chain for row in rows])
+        for row, at in zip(rows, await internet.renewal_times(query), strict=False):
+            if at is not None:
+                with suppress(RefusedError, Unavailable):  # The next query brings it again.
+                    await self._replica.submit(
+                        SuggestDomainRenewal(
+                            environment_id=row.environment_id, name=row.name, revision=row.revision, renew_at=at
+                        )
+                    )
 
     async def _reconcile(self, nursery: trio.Nursery) -> float:
         """Begin the duties whose turn has come to this host; return how long to wait if nothing changes."""

@@ -43,6 +43,8 @@ MAX_FAILED_CHECKS = 8
 
 Behind NAT, hosts often cannot reach their own public address, although the ACME server can.
 """
+RENEWAL_QUERY_MS = 6 * HOUR
+"""The time between two queries for the ACME server's renewal information; Let's Encrypt asks for this interval."""
 CHALLENGE_LABEL = "_acme-challenge"
 """The first label of a dns-01 challenge's TXT record (RFC 8555, 8.4)."""
 WILDCARD_ADVICE = "a public certificate for a wildcard needs a DNS provider for its zone: see `node dns-provider add`"
@@ -101,6 +103,21 @@ def plan_certificates(state: State, me: NodeId, now: int) -> CertificatePlan:
             duties.append(CertificateDuty(step, name, row.revision, turn))
         wake_at = min((wake_at, *(at for at, _ in steps if at > now)))
     return CertificatePlan(tuple(duties), wake_at)
+
+
+def pick_renewal_queries(state: State, me: NodeId, now: int) -> list[DomainCertificate]:
+    """Return the certificates whose renewal information node `me` fetches in the period of RENEWAL_QUERY_MS at `now`.
+
+    Each period is another host's, since some may have no internet access.
+    """
+    host, directory = host_of_node(state, me), acme_directory(state)
+    if host is None or not directory:
+        return []
+    hosts = [each for each in _key_holders(state, host.environment_id) if each.up]
+    if not hosts or hosts[now // RENEWAL_QUERY_MS % len(hosts)] != host:
+        return []
+    names, rows = domain_names(state, host.environment_id), certificates_of(state, host.environment_id)
+    return [row for name, row in rows.items() if name in names and row.directory == directory and now < row.renew_at]
 
 
 def _key_holders(state: State, environment_id: int) -> list[Host]:

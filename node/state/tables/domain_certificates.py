@@ -74,7 +74,9 @@ def store_domain_certificate(txn: Txn, command: c.StoreDomainCertificate) -> Don
     else:
         row = _row_at_revision(txn, command)
     row = replace(row, chain=command.chain, secret=command.secret, begins=command.begins, ends=command.ends)
-    done = _put_next_revision(txn, replace(row, directory=command.directory, is_requested=False))
+    done = _put_next_revision(
+        txn, replace(row, directory=command.directory, is_requested=False, suggested_renewal_at=0)
+    )
     drop_unused_keys(txn, command.environment_id)
     return done
 
@@ -119,6 +121,14 @@ def report_domain_problem(txn: Txn, command: c.ReportDomainProblem) -> Done:
     return _put_next_revision(
         txn, replace(row, is_ordering=False, problem=command.problem, retry_at=_after(txn, command.wait_ms))
     )
+
+
+@handles(c.SuggestDomainRenewal)
+def suggest_domain_renewal(txn: Txn, command: c.SuggestDomainRenewal) -> Done:
+    """Record the server's time for a renewal. The revision stays, so that a running order can still report."""
+    row = _row_at_revision(txn, command)
+    txn.put(replace(row, suggested_renewal_at=min(max(command.renew_at, row.begins), row.ends)))
+    return Done("domain_certificate", row.id)
 
 
 @handles(c.DropDomainCertificate)
@@ -192,7 +202,12 @@ def _make_room(txn: Txn, command: c.StoreDomainCertificate) -> None:
 
 
 def _row_at_revision(
-    txn: Txn, command: c.StoreDomainCertificate | c.ClaimDomainOrder | c.ReportDomainProblem | c.DropDomainCertificate
+    txn: Txn,
+    command: c.StoreDomainCertificate
+    | c.ClaimDomainOrder
+    | c.ReportDomainProblem
+    | c.SuggestDomainRenewal
+    | c.DropDomainCertificate,
 ) -> DomainCertificate:
     row = certificate_of(txn.view(), command.environment_id, command.name)
     if row is None or row.revision != command.revision:

@@ -1,28 +1,52 @@
 """ACME client, run as a child process: reads an AcmeOrder from stdin and writes an AcmeOutcome to stdout.
 
+For a RenewalQuery instead, it writes the list of suggested times.
+
 This process does not serve the http-01 challenge: Corral's load balancer on every host answers any token with the
 account's thumbprint. Nor does this process ever see the certificate's private key.
 """
 
 import os
 import sys
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from datetime import datetime, timedelta
 from typing import Any
 
 import msgspec
 from acme import challenges, client, errors, messages
+from cryptography.x509 import ExtensionNotFound
+from josepy.errors import DeserializationError
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
 from node.capabilities.domains.acme.dns_records import DnsProviderError, published_record
-from node.capabilities.domains.acme.internet import ORDER_TIMEOUT, AcmeOrder, AcmeOutcome
+from node.capabilities.domains.acme.internet import ORDER_TIMEOUT, AcmeOrder, AcmeOutcome, RenewalQuery
 from node.capabilities.domains.acme.keys import load_key
 from node.config import VERSION
 from node.runtime.memfd import create_memfd
 
 REQUEST_TIMEOUT = 30
 """Timeout of one HTTP request to the ACME server, in seconds."""
+
+
+def _open_network(key: JWKEC | None, ca_file: str | None) -> client.ClientNetwork:
+    trust: Any = ca_file or True  # The library hands it on to `requests`, which also takes a file.
+    return client.ClientNetwork(
+        key, alg=ES256, verify_ssl=trust, user_agent=f"corral/{VERSION}", timeout=REQUEST_TIMEOUT
+    )
+
+
+def fetch_renewal_times(query: RenewalQuery, ca_file: str | None) -> Iterator[int | None]:
+    """Yield a random time (epoch ms) in the server's window for each certificate, or None if it names no window."""
+    net = _open_network(None, ca_file)
+    server = client.ClientV2(client.ClientV2.get_directory(query.directory, net), net)
+    for chain in query.chains:
+        try:
+            suggested, _ = server.renewal_time(chain.encode())
+        except (errors.Error, DeserializationError, ExtensionNotFound, ValueError):
+            suggested = None
+        yield None if suggested is None else round(suggested.timestamp() * 1000)
 
 
 class OrderRun:
@@ -34,10 +58,7 @@ class OrderRun:
     def __init__(self, order: AcmeOrder, ca_file: str | None) -> None:
         self._order = order
         self._key = JWKEC(key=load_key(order.account_key))
-        trust: Any = ca_file or True  # The library hands it on to `requests`, which also takes a file.
-        self._net = client.ClientNetwork(
-            self._key, alg=ES256, verify_ssl=trust, user_agent=f"corral/{VERSION}", timeout=REQUEST_TIMEOUT
-        )
+        self._net = _open_network(self._key, ca_file)
         self._net.session.hooks["response"].append(self._note_retry_after)
         self._retry_after_ms = 0
         self._may_be_issued = False
@@ -106,10 +127,11 @@ def _reason(error: BaseException) -> str:
 
 
 def main() -> None:
-    order = msgspec.json.decode(sys.stdin.buffer.read(), type=AcmeOrder)
+    job = msgspec.json.decode(sys.stdin.buffer.read(), type=AcmeOrder | RenewalQuery)
     trusted = create_memfd("acme.ca")  # The library wants a file, and the daemon may have no folder to write to.
-    os.write(trusted, order.ca.encode())
-    outcome = OrderRun(order, f"/proc/self/fd/{trusted}" if order.ca else None).run()
+    os.write(trusted, job.ca.encode())
+    ca_file = f"/proc/self/fd/{trusted}" if job.ca else None
+    outcome = OrderRun(job, ca_file).run() if isinstance(job, AcmeOrder) else list(fetch_renewal_times(job, ca_file))
     sys.stdout.buffer.write(msgspec.json.encode(outcome))
 
 

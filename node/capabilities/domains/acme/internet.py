@@ -32,6 +32,7 @@ MAX_ADDRESSES = 32
 MAX_RESPONSE_BYTES = 16 * 1024
 ORDER_TIMEOUT = ORDER_MS / 1000 - 30
 """Seconds that the child process gets for one order."""
+_CLIENT = (sys.executable, "-P", "-m", "node.capabilities.domains.acme.client")
 _system_context = cache(client_context)
 
 
@@ -47,7 +48,7 @@ class DnsChallenge(msgspec.Struct, frozen=True, kw_only=True):
     dns: DnsClient
 
 
-class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
+class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Parameters of a certificate order, which the child process reads from stdin."""
 
     directory: str
@@ -74,6 +75,14 @@ class AcmeOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the server may have issued a certificate despite the problem."""
 
 
+class RenewalQuery(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Asks when to renew certificates (ACME Renewal Information, RFC 9773). The server is named as in AcmeOrder."""
+
+    directory: str
+    ca: str = ""
+    chains: list[str]
+
+
 async def resolve(name: str) -> Sequence[str]:
     """Return a domain's IP addresses from the host's resolver; empty on failure or timeout."""
     with trio.move_on_after(CHECK_TIMEOUT), suppress(OSError, UnicodeError):
@@ -85,9 +94,8 @@ async def resolve(name: str) -> Sequence[str]:
 
 async def order_in_child(order: AcmeOrder) -> AcmeOutcome:
     """Run an order in a child process and wait for it. A failure is returned in the outcome, not raised."""
-    argv = [sys.executable, "-P", "-m", "node.capabilities.domains.acme.client"]
     try:
-        done = await run_program(argv, stdin=msgspec.json.encode(order), timeout=ORDER_TIMEOUT)
+        done = await run_program(_CLIENT, stdin=msgspec.json.encode(order), timeout=ORDER_TIMEOUT)
         return msgspec.json.decode(done.stdout, type=AcmeOutcome)
     except ProgramLimitError:
         return AcmeOutcome(problem=f"{order.directory} has not finished the order in time", may_be_issued=True)
@@ -98,12 +106,21 @@ async def order_in_child(order: AcmeOrder) -> AcmeOutcome:
         return AcmeOutcome(problem=f"the ACME client has crashed: {last}", may_be_issued=True)
 
 
+async def renewal_times_in_child(query: RenewalQuery) -> Sequence[int | None]:
+    """Return the suggested time (epoch ms) for each chain, or None where there is none; empty if the query fails."""
+    with suppress(ProgramLimitError, OSError, msgspec.DecodeError):
+        done = await run_program(_CLIENT, stdin=msgspec.json.encode(query), timeout=ORDER_TIMEOUT)
+        return msgspec.json.decode(done.stdout, type=list[int | None])
+    return ()
+
+
 @dataclass
 class AcmeNetwork:
     """The network operations that ordering a certificate needs; tests replace the resolver and the port."""
 
     resolve: Callable[[str], Awaitable[Sequence[str]]] = resolve
     order: Callable[[AcmeOrder], Awaitable[AcmeOutcome]] = order_in_child
+    renewal_times: Callable[[RenewalQuery], Awaitable[Sequence[int | None]]] = renewal_times_in_child
     port: int = 80
     secure_port: int = 443
     tls_context: Callable[[], ssl.SSLContext] = _system_context

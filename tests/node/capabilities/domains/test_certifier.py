@@ -294,3 +294,25 @@ async def test_keys_follow_a_new_key_of_the_environment_and_are_made_again_when_
     check_key(site, 3)
     assert site.row().directory
     assert challenge_thumbprint(site.state, DEV) != thumbprint
+
+
+@pytest.mark.parametrize(("suggested_day", "day"), [(None, 60), (3, 3), (70, 70), (200, 75)])
+async def test_renewal_follows_the_suggestion_of_the_server_within_the_lifetime(autojump_clock, suggested_day, day):
+    site, internet = published()
+    async with site.running(internet):
+        await pass_ms(MINUTE)
+        first = site.row()
+        internet.suggested = {first.chain: first.begins + suggested_day * DAY} if suggested_day else {}
+        await pass_ms(day * DAY + HOUR)
+    assert [(each - first.begins + MINUTE) // DAY for each in internet.orders] == [0, day]
+    assert site.row().renew_at == site.row().begins + 60 * DAY
+    assert internet.renewal_queries in range(4 * day - 1, 4 * day + 2)
+
+
+async def test_certificate_that_is_to_be_revoked_is_renewed_within_hours(autojump_clock):
+    site, internet = published()
+    async with site.running(internet):
+        await pass_ms(10 * DAY)
+        internet.suggested = {site.row().chain: site.now_ms() - HOUR}
+        await pass_ms(7 * HOUR)
+    assert len(internet.orders) == 2

@@ -1,9 +1,11 @@
 """Checks and orders against pebble on loopback; a small server answers challenges as the built-in balancer does."""
 
+import os
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
+from datetime import UTC, datetime
 from functools import partial
 from random import Random
 
@@ -11,12 +13,19 @@ import pytest
 import trio
 
 from node.capabilities.domains.acme import keys
-from node.capabilities.domains.acme.client import OrderRun
-from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, order_in_child
+from node.capabilities.domains.acme.client import OrderRun, fetch_renewal_times
+from node.capabilities.domains.acme.internet import (
+    AcmeNetwork,
+    AcmeOrder,
+    RenewalQuery,
+    order_in_child,
+    renewal_times_in_child,
+)
 from node.capabilities.domains.certificates import BadCertificate, check_chain, describe
 from node.commands import RenewDomainCertificate, SetSetting
 from node.state.traffic.certificates import challenge_thumbprint
 from scripts.lablib.pebble import Pebble, PebblePorts, running
+from scripts.lablib.suites import fetch_programs
 from tests.fakes.sealed import certificate
 from tests.fakes.sites import DEV, SHOP, Site
 from tests.node.host.host_parts import until
@@ -116,3 +125,32 @@ def test_chain_for_another_name_or_key_is_not_accepted() -> None:
     for name, key in (("other.example.com", pair.key), (SHOP, certificate("other").key)):
         with pytest.raises(BadCertificate):
             keys.accept_chain(pair.cert, name, key)
+
+
+async def issued_with_renewal_time(pebble):
+    """Order a certificate; return it, and the time that the server suggests for its renewal."""
+    order = order_at(pebble.settings["acme.directory"], pebble.settings["acme.ca"])
+    thumbprint = keys.thumbprint_of(order.account_key)
+    pebble.point(SHOP, ["127.0.0.1"])
+    async with serving("127.0.0.1", pebble.ports.challenges, lambda token: f"200 OK\r\n\r\n{token}.{thumbprint}"):
+        chain = (await order_in_child(order)).chain
+    query = RenewalQuery(directory=order.directory, ca=order.ca, chains=[certificate(SHOP, days=36500).cert, chain])
+    foreign, suggested = await renewal_times_in_child(query)
+    assert foreign is None
+    return describe(chain), suggested
+
+
+@pytest.mark.tier(4)
+async def test_renewal_information_of_a_real_server_is_read(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", f"{fetch_programs('trixie', ['pebble'], print)}:{os.environ['PATH']}")
+    with ExitStack() as stack:
+        ports = [stack.enter_context(socket.create_server(("", 0))).getsockname()[1] for _ in PebblePorts._fields]
+    with running(Pebble(tmp_path, "127.0.0.1", PebblePorts(*ports), list)) as pebble:
+        issued, suggested = await issued_with_renewal_time(pebble)
+    assert 0.6 < (datetime.fromtimestamp(suggested / 1000, UTC) - issued.begins) / (issued.ends - issued.begins) < 0.7
+
+
+async def test_server_without_renewal_information_suggests_nothing():
+    async with serving("127.0.0.1", 0, lambda token: "200 OK\r\nContent-Type: application/json\r\n\r\n{}") as port:
+        query = RenewalQuery(directory=f"http://127.0.0.1:{port}/dir", chains=[certificate(SHOP, days=36500).cert])
+        assert await trio.to_thread.run_sync(list, fetch_renewal_times(query, None)) == [None]

@@ -97,6 +97,7 @@ def test_commands_that_may_hold_much_have_an_estimate() -> None:
         ("ForgetVolume", "name"),
         ("RemoveWebhook", "key"),
         ("DropDomainCertificate", "name"),
+        ("SuggestDomainRenewal", "name"),
     }
 
 
