@@ -77,12 +77,15 @@ class AccountConfirmer:
             for _ in range(THREADS_PER_LANE):
                 nursery.start_soon(self._work, provider, account_ids)
         try:
-            if self._client_refusal and not self._has_confirmed:
-                raise self._client_refusal
-            await self.calls.call(provider, "confirm", lambda each: each.check())
+            await self._check(provider)
             self._alarms = ()
         except ProviderError as error:
             self._alarms = (f"the login provider fails at the step {error.step}: {error}; local logins still work",)
+
+    async def _check(self, provider: LoginProvider) -> None:
+        if self._client_refusal and not self._has_confirmed:
+            raise self._client_refusal
+        await self.calls.call(provider, "confirm", lambda each: each.check())
 
     async def _work(self, provider: LoginProvider, account_ids: Iterator[int]) -> None:
         for number in account_ids:
