@@ -15,8 +15,6 @@ from typing import Any
 
 import msgspec
 from acme import challenges, client, errors, messages
-from cryptography.x509 import ExtensionNotFound
-from josepy.errors import DeserializationError
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
@@ -44,7 +42,7 @@ def fetch_renewal_times(query: RenewalQuery, ca_file: str | None) -> Iterator[in
     for chain in query.chains:
         try:
             suggested, _ = server.renewal_time(chain.encode())
-        except (errors.Error, DeserializationError, ExtensionNotFound, ValueError):
+        except Exception:  # The library lets errors of several others through.
             suggested = None
         yield None if suggested is None else round(suggested.timestamp() * 1000)
 
