@@ -14,6 +14,8 @@ REPLACING = "replacing the data"
 
 Logs hold it and replicas of all releases compare it, so it is part of the format and must never be reworded.
 """
+CANCELED = "it was canceled"
+"""The message of a task that a user has canceled. Rows hold it, so it must never be reworded."""
 LOCKED = "waiting for a lock on the repository; that of an interrupted backup expires after 30 minutes"
 """The message of a backup that another restic process keeps waiting. Clients compare it."""
 
@@ -78,7 +80,7 @@ class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     volumes: tuple[TaskVolume, ...]
     mode: BackupMode = "live"
     command: str = ""
-    """Runs first, with `sh -c` in the container `container_id`."""
+    """Runs first, in a shell of the container `container_id`."""
     container_id: int = 0
     keep: dict[str, int] = {}
     """Of a scheduled backup, how many snapshots stay: `last`, `daily` and so on, as in `restic forget`."""

@@ -101,7 +101,9 @@ SECTIONS = {
         "every": Key(TEXT, "An interval such as `6h`, a cron expression with an optional zone, `never` or `inherit`."),
         "keep": Key(NUMBER, "A number of snapshots, or rules. The default is `last=3,daily=7,weekly=4,monthly=6`."),
         "mode": Key(TEXT, "`paused` (the default), `stopped` or `live`."),
-        "command": Key(TEXT, "A shell command that runs in the container before each backup, such as a dump."),
+        "command": Key(
+            TEXT, "A shell command that runs in the container before each backup, such as a dump. No step may fail."
+        ),
     },
 }
 

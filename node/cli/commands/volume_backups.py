@@ -169,14 +169,14 @@ def group_for_backup(known: Sequence[Json], names: Sequence[str]) -> list[set[tu
     examples=(
         "node volume backup shop",
         "node volume backup shop_db",
-        "node volume backup shop/db --command 'pg_dumpall >/data/all.sql'",
+        "node volume backup shop/db --command 'pg_dumpall -U postgres >$PGDATA/all.sql'",
     ),
 )
 @click.argument("volumes", nargs=-1, required=True)
 @click.option(
     "--mode", type=click.Choice(["live", "paused", "stopped"]), help="State of the containers during the backup."
 )
-@click.option("--command", help="Pre-backup command, run with `sh -c` in a container that mounts the volume.")
+@click.option("--command", help="Shell command to run first, in a container of the volume; no step may fail.")
 @follow_options(math.inf)
 @output_options()
 @connection_options()

@@ -30,7 +30,7 @@ _EXAMPLES = (
 )
 @click.option("--keep", help=f"Snapshots to keep: a number, or a list such as {DEFAULT_KEEP}. Others are deleted.")
 @click.option("--mode", type=click.Choice(get_args(BackupMode)), help="State of the containers during a backup.")
-@click.option("--command", help="For a service: pre-backup command, run with `sh -c` in its container.")
+@click.option("--command", help="For a service: shell command to run first in its container; no step may fail.")
 @click.option("--inherit", is_flag=True, help="Drop the service's own settings, so that the environment's apply.")
 @wait_options()
 @connection_options()

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, ReportVolumeTask
 from node.lists import abbreviate
 from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
+from node.model.volume_backups import CANCELED
 from node.state.handlers import handles
 from node.state.host_removal import MAX_NAMED, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
@@ -207,7 +208,7 @@ def cancel_volume_task(txn: Txn, command: CancelVolumeTask) -> Done:
     row = _open_task(txn, command.id)
     if row.is_replacing:
         raise RefusedError("Conflict", "its host is replacing the data already; what it replaces is kept")
-    txn.put(replace(row, finished=txn.at, has_failed=True, message="it was canceled"))
+    txn.put(replace(row, finished=txn.at, has_failed=True, message=CANCELED))
     return Done("volumeTask", row.id)
 
 

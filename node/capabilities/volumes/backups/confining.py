@@ -1,7 +1,9 @@
-"""Confines restic to a folder with a read-only `nosymfollow` mount, a "view". Blocking.
+"""Confines restic to a folder with a `nosymfollow` mount, a "view". Blocking.
 
 Restic reads as root, and by path. A container that swaps a folder for a symbolic link meanwhile could lead it to the
-host's files. The mount is detached (open_tree(2)), so it disappears with its last descriptor.
+host's files, and so could a forged snapshot in a restore.
+
+The mount is detached (open_tree(2)), so it disappears with its last descriptor.
 """
 
 import ctypes

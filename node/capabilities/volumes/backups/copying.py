@@ -19,6 +19,7 @@ import msgspec
 import trio
 
 from node.capabilities.volumes.backups.change_tracking import flush, mark_changed
+from node.capabilities.volumes.backups.command import run_command
 from node.capabilities.volumes.backups.confining import open_without_links
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.restic import (
@@ -34,7 +35,7 @@ from node.capabilities.volumes.plan.backups import safest_mode, volumes_of_other
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, LOCKED, REPLACING
-from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, Unavailable, VolumeFiles
+from node.ports import EngineError, Offload, StreamingEngine, Unavailable, VolumeFiles
 from node.runtime.slices import in_slices
 from node.sizes import render_size
 from node.state.resources.volumes import is_folder
@@ -70,8 +71,6 @@ SCHEDULED, PARTIAL, TORN = "scheduled", "incomplete", "torn"
 Retention applies to each tag separately, so that the others never push out complete ones. Torn snapshots are not simply
 deleted, because they may be good ones whose markers a user has removed.
 """
-MAX_OUTPUT_TAIL_BYTES = 300
-"""How much of the end of the pre-backup command's output is kept for an error message."""
 NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
 """Advice for when this host cannot safely back up a volume while its containers run."""
 
@@ -134,6 +133,22 @@ def _open(folder: Path, is_quiesced: bool) -> int:
         if is_quiesced:
             return os.open(folder, os.O_PATH)
         raise UnconfinedError(f"this host cannot keep restic inside the data ({error.strerror}): {NOT_LIVE}") from None
+
+
+def _open_staging(staging: Path, is_by_member: bool) -> int:
+    """Open a folder so that restic follows no symlink in it: a forged snapshot can have a link and a file of one name.
+
+    If the host cannot enforce that, only a repository that an administrator has set is trusted.
+    """
+    try:
+        return open_without_links(staging, is_writable=True)
+    except OSError as error:
+        if not is_by_member:
+            return os.open(staging, os.O_PATH)
+        advice = (
+            "that needs Linux 5.14 and the unit that `node install` writes; or let an administrator set the repository"
+        )
+        raise UnconfinedError(f"this host cannot keep restic inside the data ({error.strerror}): {advice}") from None
 
 
 @dataclass(slots=True, eq=False)
@@ -209,8 +224,7 @@ class VolumeTaskRun:
         places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}
         self._in_other_schedules = await in_slices(volumes_of_other_schedules(self.state, self.task))
         await self._find_earlier_snapshots()
-        if self.task.command:
-            await self._run_command()
+        output = await self._run_command() if self.task.command else ""
         if self.task.mode == "live":
             series = {volume: await self._save(volume, place) for volume, place in places.items()}
             await self._check_new_writers()
@@ -223,6 +237,7 @@ class VolumeTaskRun:
             await self._save_quiesced(places, parents, since)
             series = dict.fromkeys(places, SCHEDULED)
         await self._commit()
+        self._results += [f"output of the command: {output}"] if output else []
         with trio.CancelScope() as self._housekeeping:
             await self._forget_temporary()
             for volume, tag in series.items() if self.task.keep else ():
@@ -302,20 +317,11 @@ class VolumeTaskRun:
                     raise
             await self._find_earlier_snapshots()
 
-    async def _run_command(self) -> None:
-        self.progress, row, output_tail = "running the command", self.state.containers.get(self.task.container_id), b""
+    async def _run_command(self) -> str:
+        self.progress, row = "running the command", self.state.containers.get(self.task.container_id)
         if row is None or row.host_id != self.task.host_id or row.seen.status != "running" or not row.seen.external_id:
             raise EngineError("failed", "no container runs in which the command could run")
-        with trio.move_on_after(STEP_TIMEOUT):
-            async with self.engine.exec(row.seen.external_id, ExecSpec(command=("sh", "-c", self.task.command))) as run:
-                while (output := await run.receive()) is not None:
-                    output_tail = (output_tail + output[1])[-MAX_OUTPUT_TAIL_BYTES:]
-                code = await run.exit_code()
-            if code == 0:
-                return
-            last = output_tail.decode(errors="replace").strip().rpartition("\n")[2]
-            raise EngineError("failed", f"the command has ended with {code} in {row.title}: {last}")
-        raise EngineError("failed", f"the command has not ended in {STEP_TIMEOUT:.0f} s")
+        return await run_command(self.engine, row, self.task.command, STEP_TIMEOUT)
 
     @property
     def _backup_id(self) -> str:
@@ -425,17 +431,15 @@ class VolumeTaskRun:
 
     async def _restore(self) -> None:
         stagings, moves = list[Path](), list[tuple[Path, Path]]()
-        # The lock may be a dead host's. A prune that deletes data meanwhile fails the restore, and harms nothing.
-        read = partial(self.restic.run, "--no-lock")
         try:
             for number, volume in enumerate(self.task.volumes):
                 self.progress = f"{volume.title}: fetching snapshot {volume.snapshot[:8]}"
-                size = _read_line(await read("stats", "--json", volume.snapshot, timeout=STEP_TIMEOUT))
+                stats = await self.restic.run("--no-lock", "stats", "--json", volume.snapshot, timeout=STEP_TIMEOUT)
+                size = _read_line(stats.strip().rpartition(b"\n")[2])  # Restic 0.19.0 prints its progress first.
                 live = await self.offload(partial(self.files.locate, volume.name, create=True))
                 staging = await self.offload(make_staging, live, f"{self.task.uuid[:8]}.{number}", size.total_size)
                 stagings.append(staging)
-                await read("restore", "--verify", "--target", str(staging), volume.snapshot, timeout=COPY_TIMEOUT)
-                moves.append((await self.offload(restored_in, staging), live))
+                moves.append((await self._fetch(volume.snapshot, staging), live))
             self.progress = REPLACING
             await self.report_progress(REPLACING)
             await self._replace(moves)
@@ -443,6 +447,19 @@ class VolumeTaskRun:
             with trio.CancelScope(shield=True):
                 for staging in stagings:
                     await self.offload(remove_staging, staging)
+
+    async def _fetch(self, snapshot: str, staging: Path) -> Path:
+        """Restore a snapshot below `staging`, and return the path of the folder or file that it holds."""
+        view = await self.offload(_open_staging, staging, self.restic.keys.is_by_member)
+        try:
+            # Restic would resolve a relative target to a path outside the view, and replace one that is a link.
+            words = ("restore", "--verify", "--target", f"/proc/self/fd/{view}/files", snapshot)
+            # The lock may be a dead host's. A prune that deletes data meanwhile fails the restore, and harms nothing.
+            await self.restic.run("--no-lock", *words, cwd=WorkFolder(staging, view), timeout=COPY_TIMEOUT)
+        finally:
+            os.close(view)
+        restored: Path = await self.offload(restored_in, staging / "files")
+        return restored
 
     async def _replace(self, moves: list[tuple[Path, Path]]) -> None:
         volumes = self.task.volumes

@@ -24,7 +24,7 @@ from node.capabilities.volumes.plan.backups import due_check, next_backup
 from node.commands import CreateVolumeTask, ReportVolumeTask
 from node.config import Folders
 from node.model import Host, RefusedError, VolumeTask, host_of_node
-from node.model.volume_backups import LOCKED, REPLACING
+from node.model.volume_backups import CANCELED, LOCKED, REPLACING
 from node.parts import Part
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
 from node.runtime.slices import in_slices
@@ -190,7 +190,7 @@ class VolumeBackups:
         if (quiescer := self.quiescer) is None:
             return self._report(task, "failed", "this host runs no Docker, so its volumes have no files")
         await self._report_progress(task, "beginning")
-        outcome, state = self._report(task, "failed", "it was canceled"), self.replica.state
+        outcome, state = self._report(task, "failed", CANCELED), self.replica.state
         async with trio.open_nursery() as nursery:
             try:
                 restic = await open_repository(state, task.environment_id, self.seal_private, self.folders, self.cache)

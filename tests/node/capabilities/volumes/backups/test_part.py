@@ -34,8 +34,9 @@ from node.model import VolumeTask
 from node.model.volume_backups import LOCKED
 from node.plan.host.spec import render_spec
 from node.plan.leader.rounds import ClusterView
-from node.ports import EngineContainer, EngineError, EngineVolume, MountingContainer
+from node.ports import OUT, EngineContainer, EngineError, EngineVolume, MountingContainer
 from node.runtime.processes import open_program
+from tests.fakes.forged_snapshots import write_snapshot
 from tests.fakes.planning import plan
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id, with_service
@@ -613,3 +614,81 @@ async def test_rescue_fails_at_level_4_too_if_the_host_was_back(site: Site, was_
         for command in (MarkHostUp(id=2, why=""), down) if was_back else ():
             replica.apply(command)
         assert (await site.ends(rescue.id)).has_failed == (replica.state.hosts[2].removed is None) == was_back
+
+
+def run_commands_here(site, monkeypatch):
+    """Let the container's commands run in this machine's shell."""
+
+    @asynccontextmanager
+    async def run(engine, external_id, spec):
+        done = await trio.run_process(spec.command, check=False, capture_stdout=True, stderr=subprocess.STDOUT)
+        pieces = iter([(OUT, done.stdout)])
+
+        class Session:
+            async def receive(self):
+                return next(pieces, None)
+
+            async def exit_code(self):
+                return done.returncode
+
+        yield Session()
+
+    monkeypatch.setattr(type(site.engine), "exec", run)
+
+
+async def test_backup_fails_with_a_step_of_its_command_and_shows_the_end_of_the_output(site, monkeypatch):
+    run_commands_here(site, monkeypatch)
+    async with site.daemon():
+        failed = await site.does(command="seq 9999; echo no role >&2; false | gzip >/dev/null", container_id=1)
+        assert (failed.has_failed, await whole_snapshots(site)) == (True, [])
+        assert failed.message.endswith("9998 / 9999 / no role")
+        assert len(failed.message) < 400
+        good = await site.does(command="echo dumped; echo 3 tables", container_id=1)
+    assert (good.has_failed, good.message.endswith("dumped / 3 tables")) == (False, True)
+
+
+async def test_restore_writes_nothing_through_a_link_in_its_snapshot(site, tmp_path):
+    (outside := tmp_path / "outside").mkdir(0o700)
+    (outside / "secret").touch(0o600)
+    folder = {"type": "dir", "mode": 2**31 | 0o777}
+    nodes = [
+        {"name": "a", "type": "symlink", "linktarget": str(outside / "secret")},
+        {"name": "a", "type": "file", "mode": 0o666},
+        {"name": "b", **folder, "nodes": []},
+        {"name": "b", "type": "symlink", "linktarget": str(outside)},
+        {"name": "b", **folder, "nodes": [{"name": "planted", "type": "symlink", "linktarget": "x"}]},
+    ]
+    snapshot = await write_snapshot(site.restic, [{"name": "_data", **folder, "nodes": nodes}])
+    async with site.daemon():
+        assert (await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot),))).has_failed
+    modes = {each.name: each.lstat().st_mode & 0o777 for each in (outside, *outside.iterdir())}
+    assert modes == {"outside": 0o700, "secret": 0o600}
+
+
+async def test_room_for_a_restore_is_checked_although_restic_prints_progress_before_the_size(
+    site, tmp_path, monkeypatch
+):
+    """As restic 0.19.0 does."""
+    (program := tmp_path / "bin/restic").parent.mkdir()
+    lines = f'[0:00] 100.00%%  1 / 1 snapshots, 1 files, 1 EiB\\n{{"total_size":{2**60}}}\\n'
+    program.write_text(f"#!/bin/sh\nprintf '{lines}'\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
+    async with site.daemon():
+        assert (
+            "and the disk only"
+            in (await site.does(operation="restore", volumes=(replace(DB, snapshot="a" * 8),))).message
+        )
+
+
+@pytest.mark.parametrize("is_by_member", [False, True])
+def test_host_that_cannot_confine_restic_restores_only_from_the_repository_of_an_administrator(
+    tmp_path, monkeypatch, is_by_member
+):
+    monkeypatch.setattr("node.capabilities.volumes.backups.confining._MOUNT_SETATTR", 9999)  # As on an old kernel.
+    with pytest.raises(OSError, match="an administrator") if is_by_member else nullcontext():
+        with closing(
+            os.scandir(f"/proc/self/fd/{(staging := copying._open_staging(tmp_path, is_by_member))}")
+        ) as found:
+            assert list(found) == []
+        os.close(staging)
