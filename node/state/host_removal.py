@@ -57,10 +57,12 @@ def describe_host_data(
 
     If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first. It says
     how to save them, unless a recovery gives the host up (`is_given_up`). Next is what the host may have of the
-    cluster's `untracked` data, which leaves half of the MAX_NAMED places to its tracked data.
+    cluster's `untracked` data, which leaves half of the MAX_NAMED places to its tracked data. Last is the data of
+    Kubernetes pods, as the host has last reported it.
     """
     others, room = untracked_on_host(state, untracked, host), MAX_NAMED // 2
     found = others[:room] + describe_data(state, data_on_host(state, host.id)) + others[room:]
+    found += host.orchestrator.pod_data if host.orchestrator else ()
     if not is_only_control(state, host):
         return found
     chosen = state.environments[host.environment_id].orchestration

@@ -282,3 +282,25 @@ async def test_drain_respects_budgets_until_its_deadline_and_keeps_data(plane: P
     hosts.replica.apply(StopDrainedHost(id=2, why=""))
     await left()
     assert ending() == ["last", "web"]
+
+
+async def test_host_finds_the_data_of_its_pods(plane, hosts):
+    plane.add_pod("cache", volumes=[{"name": "v", "emptyDir": {}}])
+    plane.add_pod("plain")
+    term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["host-1h2"]}]}
+    spec = {
+        "capacity": {"storage": "1Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "local": {"path": "/srv/db"},
+        "claimRef": {"namespace": "default", "name": "db"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+    }
+    plane.admin(
+        "create -f -", body={"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "a"}, "spec": spec}
+    )
+    for number in (1, 2):
+        await hosts.step(number)
+    plane.admin("delete pv a --wait=false")
+    plane.admin("patch pv a -p", '{"metadata": {"finalizers": null}}')
+    assert hosts.cares[1].pod_data == ()
+    assert hosts.cares[2].pod_data == ("volume claim default/db", "emptyDir of pod default/cache")

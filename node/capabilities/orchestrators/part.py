@@ -37,6 +37,8 @@ from protocol.messages import Kind
 
 STEP_INTERVALS = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
 """Most seconds between two steps (reconciliation passes), by the `phase` that the previous step reported."""
+POD_DATA_REPORT_INTERVAL = 15.0
+"""Least time between a report and one that changes only the data of pods, in seconds."""
 MIN_STEP_INTERVAL, BACKOFF_FRACTION = 0.1, 0.25
 """After a status change, steps run more often, since changes come in bursts.
 
@@ -129,7 +131,8 @@ class Orchestrator:
                     self._why_not_halted = _HALT_PENDING
                     status = None if host is None else await self._step(state, host)
             wait = IDLE if status is None else STEP_INTERVALS[status.phase]
-            if host is not None and not (self._has_left or self.is_fenced()) and status != host.orchestrator:
+            is_member = not (self._has_left or self.is_fenced())
+            if host and is_member and _is_report_due(status, host.orchestrator, trio.current_time() - changed_at):
                 wait = min(wait, STEP_INTERVALS["problem"])
                 with suppress(RefusedError, Unavailable):
                     await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
@@ -277,6 +280,13 @@ class Orchestrator:
             )
             self._keeper = self.make_keeper(choice.partition(" ")[0], outside)
         return self._keeper
+
+
+def _is_report_due(status: OrchestratorStatus | None, stored: OrchestratorStatus | None, waited: float) -> bool:
+    """Whether to report `status`, `waited` seconds after the last report. Pods come and go, so their data can wait."""
+    if status and stored and waited < POD_DATA_REPORT_INTERVAL:
+        return replace(status, pod_data=stored.pod_data) != stored
+    return status != stored
 
 
 async def remove_stopped(data: Path, engine: StreamingEngine) -> None:

@@ -288,6 +288,9 @@ def report_orchestrator(txn: Txn, command: ReportOrchestrator) -> Done:
     pods = (command.status and command.status.left_pods) or ()
     if len(pods) > MAX_LEFT_PODS or any(len(pod.name + pod.why) > MAX_STATUS_MESSAGE for pod in pods):
         raise RefusedError("MaxLimitExceeded", f"a status names at most {MAX_LEFT_PODS} pods, briefly", "left_pods")
+    data = command.status.pod_data if command.status else ()
+    if len(data) > MAX_LEFT_PODS or any(len(each) > MAX_STATUS_MESSAGE for each in data):
+        raise RefusedError("MaxLimitExceeded", f"a status names at most {MAX_LEFT_PODS} volumes, briefly", "pod_data")
     txn.put(msgspec.structs.replace(row, orchestrator=command.status))
     return Done("host", row.id)
 

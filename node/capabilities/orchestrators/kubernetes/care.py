@@ -1,8 +1,10 @@
 """Reconciler for the Kubernetes API objects that Corral manages: Nodes, add-ons, role bindings and evictions.
 
-Each host waits for its own Node, and evicts its own pods in a drain. One host of the control plane applies the add-ons,
-gives users with the role `restricted` access to labelled namespaces, and syncs all Nodes with their hosts. Nothing
-changes while this host's copy of Corral's state is outdated, or the cluster is paused after a restore.
+Each host waits for its own Node, finds the data of its own pods, and evicts them in a drain.
+
+One host of the control plane applies the add-ons, gives users with the role `restricted` access to labelled namespaces,
+and syncs all Nodes with their hosts. Nothing changes while this host's copy of Corral's state is outdated, or the
+cluster is paused after a restore.
 """
 
 import logging
@@ -33,6 +35,8 @@ FORCE_DELETE_WINDOW = 120.0
 
 After that, Kubernetes cleans them up just as fast by itself.
 """
+POD_DATA_INTERVAL = 15.0
+"""Seconds between two searches for the data of this host's pods."""
 MAX_NAMED = 5
 """Most objects of each kind that `contents` lists."""
 
@@ -65,6 +69,9 @@ class KubeObjectReconciler:
     ) -> None:
         self.left_pods: tuple[LeftPod, ...] | None = None
         """The pods that remain on this host during a drain; None without a drain, or while they are unknown."""
+        self.pod_data: tuple[str, ...] | None = None
+        """Descriptions of the data of pods that only this host has; None until the apiserver has answered."""
+        self._searched_at = -inf
         self._outside = outside
         self._api = JsonClient("the apiserver", connect, AS_CORRAL)
         self._has_started = False
@@ -83,6 +90,9 @@ class KubeObjectReconciler:
             is_responsible = may_act and care_plan.is_node_reconciler(state, host)
             refusal = await self._reconcile_cluster(state, host, watches) if is_responsible else ""
             node = await self._find(f"/api/v1/nodes/{node_name(host)}")
+            if trio.current_time() - self._searched_at >= POD_DATA_INTERVAL:
+                pods, volumes = await self._list_unfinished_pods(host), await self._list("/api/v1/persistentvolumes")
+                self.pod_data, self._searched_at = care_plan.describe_pod_data(host, pods, volumes), trio.current_time()
             if host.drain is not None:
                 self.left_pods = await self._drain(state, host, node) if may_act else before
             return refusal or await self._why_not_ready(host, node)
@@ -181,12 +191,15 @@ class KubeObjectReconciler:
         """Evict pods and return the remaining ones, those that will leave first; None until the Node is cordoned."""
         if node is not None and not node.spec.unschedulable:
             return None
-        running = f"spec.nodeName={node_name(host)},status.phase!=Succeeded,status.phase!=Failed"
         left = []
-        for pod in await self._list("/api/v1/pods", fieldSelector=running):
+        for pod in await self._list_unfinished_pods(host):
             if (fate := care_plan.plan_pod(state, host, pod)) is not None:
                 left.append(fate if fate.why else await self._evict(host, pod, fate))
         return tuple(sorted(left, key=lambda each: each.progress == "staying")[:MAX_LEFT_PODS])
+
+    async def _list_unfinished_pods(self, host: Host) -> tuple[KubeObject, ...]:
+        unfinished = f"spec.nodeName={node_name(host)},status.phase!=Succeeded,status.phase!=Failed"
+        return await self._list("/api/v1/pods", fieldSelector=unfinished)
 
     async def _evict(self, host: Host, pod: KubeObject, fate: LeftPod) -> LeftPod:
         # A StatefulSet's next pod has the same name.

@@ -4,11 +4,13 @@ Corral marks its own changes to a Node, and reverts no others.
 """
 
 import re
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from node.capabilities.orchestrators.kubernetes.layout import node_name
 from node.capabilities.orchestrators.kubernetes.objects import KubeObject
-from node.model import NAME_LABEL, Host, LeftPod, State
+from node.model import MAX_LEFT_PODS, NAME_LABEL, Host, LeftPod, State
 from node.plan.leader.move_delay import move_delay
 
 OUT_OF_SERVICE = {"key": "node.kubernetes.io/out-of-service", "value": "corral", "effect": "NoExecute"}
@@ -29,6 +31,8 @@ NOTICED_AFTER = 5.0
 _WORD = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 _DNS_WORD = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _NODE_NAME = re.compile(r"host-1h([0-9]{1,18})")
+_ON_EVERY_NODE = ("DaemonSet", "Node")
+"""The kinds of controllers whose pods belong to their host; static pods have their Node."""
 _KUBELETS_PREFIXES = ("kubernetes.io", "beta.kubernetes.io")
 
 
@@ -128,8 +132,7 @@ def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
     Returns None for DaemonSet pods and static pods, which a drain ignores. If the result's `why` is empty, the caller
     must evict the pod.
     """
-    owner = next((each.kind for each in pod.metadata.owner_references if each.controller), None)
-    if owner in ("DaemonSet", "Node"):
+    if (owner := _controller_of(pod)) in _ON_EVERY_NODE:
         return None
     if pod.metadata.deletion_timestamp:
         return LeftPod(name=pod.title, progress="moving", why="it stops")
@@ -151,6 +154,48 @@ def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
     if not (is_over or has_room):
         return LeftPod(name=pod.title, progress="waiting", why="no other host takes pods")
     return LeftPod(name=pod.title, progress="moving")
+
+
+def describe_pod_data(host: Host, pods: Sequence[KubeObject], volumes: Sequence[KubeObject]) -> tuple[str, ...]:
+    """Describe the data that would be lost with a host, given its `pods` and all PersistentVolumes, `volumes`.
+
+    That is the claimed volumes on its disk, even without a pod, and then the folders of its pods.
+    """
+    claimed = {
+        (pod.metadata.namespace, source["persistentVolumeClaim"]["claimName"])
+        for pod in pods
+        for source in pod.spec.volumes
+        if "persistentVolumeClaim" in source
+    }
+    found = sorted(
+        f"volume claim {claim.namespace}/{claim.name}"
+        for each in volumes
+        if (claim := each.spec.claim_ref) is not None
+        and (_is_pinned(each, host) or (each.spec.host_path and (claim.namespace, claim.name) in claimed))
+    )
+    found += sorted({f"{kind} of pod {pod.title}" for pod in pods for kind in _folders_of(pod)})
+    if len(found) > MAX_LEFT_PODS:
+        found[MAX_LEFT_PODS - 1 :] = ["the data of further pods"]
+    return tuple(found)
+
+
+def _is_pinned(volume: KubeObject, host: Host) -> bool:
+    """Whether a PersistentVolume's node affinity names only this host, by any key: storage drivers have their own."""
+    terms = volume.spec.node_affinity.get("required", {}).get("nodeSelectorTerms", ())
+    rules = (rule for term in terms for kind in ("matchExpressions", "matchFields") for rule in term.get(kind, ()))
+    return any(rule["operator"] == "In" and rule["values"] in ([node_name(host)], [host.name]) for rule in rules)
+
+
+def _folders_of(pod: KubeObject) -> Iterator[str]:
+    for source in () if _controller_of(pod) in _ON_EVERY_NODE else pod.spec.volumes:
+        if "hostPath" in source:
+            yield "hostPath"
+        elif "emptyDir" in source and source["emptyDir"].get("medium") != "Memory":
+            yield "emptyDir"
+
+
+def _controller_of(pod: KubeObject) -> str | None:
+    return next((each.kind for each in pod.metadata.owner_references if each.controller), None)
 
 
 def _is_ready(host: Host) -> bool:

@@ -58,12 +58,14 @@ class KubernetesKeeper:
             except (OrchestratorError, EngineError) as error:
                 problems.append(str(error))
         problem, waiting = next(filter(None, problems), ""), next(filter(None, waits), "")
+        reported = host.orchestrator.pod_data if host.orchestrator else ()
         return OrchestratorStatus(
             phase="problem" if problem else "starting" if waiting else "ready",
             message=(problem or waiting)[:MAX_STATUS_MESSAGE],
             is_control=self._control.is_control(state, host),
             serves_api=self._finder.is_ready,
             left_pods=self._care.left_pods,
+            pod_data=reported if self._care.pod_data is None else self._care.pod_data,
         )
 
     async def fence(self) -> None:

@@ -26,12 +26,18 @@ class KubeMetadata(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class KubeSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """An object's `spec`: `unschedulable` and `taints` of a Node, `volumes` of a Pod, `renew_time` of a Lease."""
+    """An object's `spec`: `unschedulable` and `taints` of a Node, `volumes` of a Pod, `renew_time` of a Lease.
+
+    The other fields are those of a PersistentVolume.
+    """
 
     unschedulable: bool = False
     taints: tuple[dict[str, Any], ...] = ()
     volumes: tuple[dict[str, Any], ...] = ()
     renew_time: str | None = None
+    claim_ref: KubeMetadata | None = None
+    host_path: dict[str, Any] | None = None
+    node_affinity: dict[str, Any] = {}
 
 
 class KubeCondition(msgspec.Struct, frozen=True):

@@ -25,9 +25,20 @@ from node.commands import (
     SetSetting,
     UpdateEnvironment,
 )
-from node.model import DEFAULT_ENVIRONMENT_ID, MAX_LEFT_PODS, Drain, LeftPod, OrchestratorStatus, Refused, State
+from node.model import (
+    DEFAULT_ENVIRONMENT_ID,
+    MAX_LEFT_PODS,
+    Drain,
+    LeftPod,
+    OrchestratorStatus,
+    Refused,
+    RefusedError,
+    State,
+)
 from node.plan.leader import move_delay
 from node.state.apply import apply
+from node.state.host_removal import host_removal
+from node.steps import finish
 from tests.fakes.states import done, grown, node_id
 
 READY = OrchestratorStatus(phase="ready", is_control=True, serves_api=True)
@@ -143,3 +154,42 @@ def test_report_of_pods_is_bounded() -> None:
     pod = LeftPod(name="a/b", progress="moving")
     for pods in ((pod,) * (MAX_LEFT_PODS + 1), (replace(pod, why="x" * 1000),)):
         assert isinstance(apply(running(), report(1, left_pods=pods), at=1000).result, Refused)
+
+
+def test_data_of_pods_is_what_is_on_the_disk_of_this_host():
+    def pod(name, owner="ReplicaSet", **volume):
+        owners = [{"kind": owner, "controller": True}]
+        return thing(name, namespace="shop", ownerReferences=owners, spec={"volumes": [{"name": "v", **volume}]})
+
+    def volume(claim, *nodes, **source):
+        terms = [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": list(nodes)}]}]
+        affinity = {"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}} if nodes else {}
+        return thing("pv", spec={"claimRef": {"namespace": "shop", "name": claim}, **affinity, **source})
+
+    pods = [
+        pod("cache", emptyDir={}),
+        pod("files", hostPath={"path": "/srv"}),
+        pod("shm", emptyDir={"medium": "Memory"}),
+        pod("agent", "DaemonSet", hostPath={"path": "/var/log"}),
+        *(pod(name, persistentVolumeClaim={"claimName": name}) for name in ("nfs", "path")),
+    ]
+    volumes = [
+        volume("idle", "host-1h2", local={"path": "/a"}),
+        volume("other", "host-1h1", local={"path": "/a"}),
+        volume("nfs", nfs={}),
+        volume("path", hostPath={"path": "/a"}),
+    ]
+    assert care_plan.describe_pod_data(running().hosts[2], pods, volumes) == (
+        "volume claim shop/idle",
+        "volume claim shop/path",
+        "emptyDir of pod shop/cache",
+        "hostPath of pod shop/files",
+    )
+
+
+def test_worker_with_data_of_pods_is_removed_only_with_consent_even_if_it_is_down():
+    state = done(running(), report(2, is_control=False, pod_data=("volume claim shop/db",)))
+    state = done(state, MarkHostDown(id=2, why=""))
+    with pytest.raises(RefusedError, match="only h2 has volume claim shop/db"):
+        finish(host_removal(state, state.hosts[2], lose_data=False))
+    assert done(state, finish(host_removal(state, state.hosts[2], lose_data=True))).hosts[2].removed
