@@ -77,6 +77,16 @@ class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """Whether to drop the message despite the error, instead of retrying it."""
 
 
+class RecordAlertRefusal(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Record that a receiver has refused a message for good, so that later deliveries do not hide the loss."""
+
+    SUBMITTED_BY = "leader"
+    SINCE = 6
+
+    id: int
+    refusal: str
+
+
 class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record afterwards that the host `node` sent a "no leader" alert to a receiver.
 

@@ -73,6 +73,8 @@ class _Post(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body, status = self.rfile.read(int(self.headers["Content-Length"])), self.server.status
         self.server.asked += 1
+        if self.path.endswith("/slack") and len(json.loads(body)["text"]) > 2000:  # As Discord does.
+            status = 400
         if status == 200:
             self.server.posts.append(Posted(self.path, self.headers, body))
         self.server.may_answer.wait()

@@ -60,6 +60,7 @@ def _alerts(state: State) -> Choices:
     for row in _live(state.alert_receivers):
         yield c.QueueAlerts, {"id": row.id, "revision": row.revision}
         yield c.RecordAlertDelivery, {"id": row.id}
+        yield c.RecordAlertRefusal, {"id": row.id}
         yield c.ReportOutageAlert, {"id": row.id, "outages": row.outages}
         yield c.RemoveAlertReceiver, {"id": row.id}
 

@@ -24,6 +24,10 @@ class PartialDeliveryError(DeliveryError):
     """A mail has reached only some of its recipients. It is not sent again, because they would get it twice."""
 
 
+class PermanentDeliveryError(DeliveryError):
+    """The receiver refuses this message for good: by a status 4xx other than 408 and 429, or an SMTP reply 5xx."""
+
+
 class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The URL, credentials and mail addresses of a webhook or mailbox; stored together, encrypted."""
 

@@ -19,12 +19,17 @@ from weakref import WeakValueDictionary
 import msgspec
 import trio
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, PartialDeliveryError
+from node.capabilities.alerts.destination import (
+    DeliveryError,
+    Destination,
+    PartialDeliveryError,
+    PermanentDeliveryError,
+)
 from node.capabilities.alerts.outage import OUTAGE_ALERT_STATUS, OutageAlerts
 from node.capabilities.alerts.plan import GIVE_UP_MS, ProblemTracker, delay_ms, is_due, plan_alerts, receivers_of
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.monitoring.plan.problems.problem import Problem
-from node.commands import RecordAlertDelivery
+from node.commands import RecordAlertDelivery, RecordAlertRefusal
 from node.consensus.driver import Consensus
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, RefusedError
 from node.parts import Part
@@ -132,6 +137,8 @@ class AlertDispatcher:
         self._busy: set[int] = set()
         self._delivered: dict[int, str] = {}
         """By receiver id, the id of a delivered message whose delivery is not recorded in the state yet."""
+        self._refused: dict[int, str] = {}
+        """By receiver id, the id of the message of the last attempt, if the receiver has refused it for good."""
 
     @property
     def part(self) -> Part:
@@ -180,21 +187,32 @@ class AlertDispatcher:
                 while self._consensus.leads_currently and (
                     row := self._consensus.state.alert_receivers.get(receiver_id)
                 ):
-                    if not is_due(row, self._consensus.time_ms()):
+                    if not (is_due(row, self._consensus.time_ms()) or self._waits_behind_refusal(row)):
                         break
                     await self._consensus.submit(await self._attempt(row, row.outbox[0]))
                     self._delivered.pop(receiver_id, None)
         finally:
             self._busy.discard(receiver_id)
 
+    def _waits_behind_refusal(self, row: AlertReceiver) -> bool:
+        """Whether another message follows a refused one; the backoff does not apply to it."""
+        return row.id in self._refused and any(each.id != self._refused[row.id] for each in row.outbox)
+
     async def _attempt(self, row: AlertReceiver, message: AlertMessage) -> RecordAlertDelivery:
+        self._refused.pop(row.id, None)
         try:
             if self._delivered.get(row.id) != message.id:
                 await self._send(row, message)
         except DeliveryError as error:
             log.log(logging.DEBUG if row.failures else logging.WARNING, "receiver %s fails: %s", row.name, error)
+            if is_refused := isinstance(error, PermanentDeliveryError):
+                self._refused[row.id] = message.id
             # Never drop the last message: only a delivery shows that the receiver works again.
-            gives_up = len(row.outbox) > 1 and self._consensus.time_ms() - message.at > GIVE_UP_MS
+            gives_up = len(row.outbox) > 1 and (is_refused or self._consensus.time_ms() - message.at > GIVE_UP_MS)
+            if gives_up and is_refused:
+                with suppress(RefusedError, Unavailable):
+                    why = f"{error} (the alert was: {message.items[0].what})"
+                    await self._consensus.submit(RecordAlertRefusal(id=row.id, refusal=why))
             gives_up |= isinstance(error, PartialDeliveryError)
             return RecordAlertDelivery(id=row.id, message=message.id, error=str(error), gives_up=gives_up)
         self._delivered[row.id] = message.id

@@ -19,7 +19,12 @@ from email.message import EmailMessage
 from email.utils import formatdate
 from typing import Any
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, PartialDeliveryError
+from node.capabilities.alerts.destination import (
+    DeliveryError,
+    Destination,
+    PartialDeliveryError,
+    PermanentDeliveryError,
+)
 from node.capabilities.alerts.wording import request_of, text_of, title_of
 from node.http.client import FetchError, fetch, tls_context
 from node.http.ssrf import is_internal, resolve_checked
@@ -105,7 +110,10 @@ def _post(to: Destination, addresses: list[str], headers: dict[str, str], body: 
     ).status
     if not 200 <= status < 300:
         advice = "redirects are not followed, give the final URL" if status // 100 == 3 else "check the URL and login"
-        raise DeliveryError(f"{to.host} answers with status {status}: {advice}")
+        is_permanent = status // 100 == 4 and status not in (408, 429)
+        raise (PermanentDeliveryError if is_permanent else DeliveryError)(
+            f"{to.host} answers with status {status}: {advice}"
+        )
 
 
 class _BoundedReader(io.BufferedReader):
@@ -170,6 +178,12 @@ def _explain(error: Exception) -> str:
     return _ADVICE["protocol"]
 
 
+def _is_permanent(error: Exception) -> bool:
+    if isinstance(error, smtplib.SMTPRecipientsRefused):
+        return all(code >= 500 for code, _ in error.recipients.values())
+    return isinstance(error, smtplib.SMTPResponseException) and error.smtp_code >= 500
+
+
 def deliver(
     to: Destination,
     form: AlertFormat,
@@ -187,4 +201,5 @@ def deliver(
         else:
             _post(to, addresses, *request_of(form, message, cluster), timeout)
     except (OSError, FetchError, ValueError) as error:
-        raise DeliveryError(f"{to.host} {_explain(error)}") from None
+        kind = PermanentDeliveryError if _is_permanent(error) else DeliveryError
+        raise kind(f"{to.host} {_explain(error)}") from None

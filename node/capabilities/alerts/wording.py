@@ -1,11 +1,18 @@
 """Formats alert messages as plain text, and as webhook requests for ntfy, Slack or generic JSON. Pure."""
 
 import base64
+import html
+from collections.abc import Callable
 from datetime import UTC, datetime
 
 import msgspec
 
 from node.model import AlertFormat, AlertItem, AlertMessage
+
+MAX_SLACK_BYTES = 2000
+"""Discord, which takes Slack's format, refuses more than 2,000 characters."""
+MAX_NTFY_BYTES = 4000
+"""ntfy turns a longer text into an attachment."""
 
 
 def _time(at: int) -> str:
@@ -45,6 +52,19 @@ def _problem(item: AlertItem) -> dict[str, object]:
     return {"id": fields.pop("key"), **fields, "since": _time(item.since)}
 
 
+def _fitted(message: AlertMessage, render: Callable[[AlertMessage], str], max_bytes: int) -> str:
+    """Render a message within `max_bytes`: count its last problems instead of listing them, and only then cut."""
+    while len(text := render(message).encode()) > max_bytes and len(message.items) > 1:
+        message = msgspec.structs.replace(message, items=message.items[:-1], more=message.more + 1)
+    return text[:max_bytes].decode(errors="ignore")
+
+
+def _slack_text(message: AlertMessage, cluster: str) -> str:
+    """Names come from users, and `<!channel>` would call everybody; in Mattermost, `@all`."""
+    text = f"*{title_of(message)}*\n{text_of(message, cluster)}"
+    return html.escape(text, quote=False).replace("@", "@\N{ZERO WIDTH SPACE}")
+
+
 def request_of(form: AlertFormat, message: AlertMessage, cluster: str) -> tuple[dict[str, str], bytes]:
     """Return the headers and the body of the webhook POST for a message, in the format `form`."""
     title, text = title_of(message), text_of(message, cluster)
@@ -57,10 +77,10 @@ def request_of(form: AlertFormat, message: AlertMessage, cluster: str) -> tuple[
             "Priority": "high" if is_urgent else "default",
             "Tags": "warning" if message.status == "firing" else "white_check_mark",
         }
-        return headers, text.encode()[:4000].decode(errors="ignore").encode()  # More would become an attachment.
-    if form == "slack":  # Names come from users, and `<!channel>` would call everybody; in Mattermost, `@all`.
-        escaped = f"*{title}*\n{text}".replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-        return headers, msgspec.json.encode({"text": escaped.replace("@", "@\N{ZERO WIDTH SPACE}")})
+        return headers, _fitted(message, lambda each: text_of(each, cluster), MAX_NTFY_BYTES).encode()
+    if form == "slack":
+        text = _fitted(message, lambda each: _slack_text(each, cluster), MAX_SLACK_BYTES)
+        return headers, msgspec.json.encode({"text": text})
     about = {"id": message.id, "status": message.status, "severity": _severity(message), "time": _time(message.at)}
     problems = {"problems": [_problem(each) for each in message.items], "more": message.more}
     return headers, msgspec.json.encode({**about, "cluster": cluster, "title": title, "text": text, **problems})

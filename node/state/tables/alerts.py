@@ -123,6 +123,12 @@ def record_delivery(txn: Txn, command: c.RecordAlertDelivery) -> Done:
     return Done("alertReceiver", row.id)
 
 
+@handles(c.RecordAlertRefusal)
+def record_refusal(txn: Txn, command: c.RecordAlertRefusal) -> Done:
+    txn.put(replace(_receiver(txn, command.id), refusal=command.refusal[:MAX_TEXT], refused_at=txn.at))
+    return Done("alertReceiver", command.id)
+
+
 @handles(c.ReportOutageAlert)
 def report_outage(txn: Txn, command: c.ReportOutageAlert) -> Done:
     """Record an outage alert that a host sent to a receiver while the cluster had no leader to record it.

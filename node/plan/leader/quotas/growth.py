@@ -469,7 +469,9 @@ ESTIMATES: dict[type[Any], Estimate] = {
         (c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_command_size)
     ),
     **dict.fromkeys((c.MoveVolume, c.CancelVolumeMove, c.ReportVolumeMove), _reserved(_volume_move)),
-    **dict.fromkeys((c.QueueAlerts, c.RecordAlertDelivery, c.ReportOutageAlert), _reserved(_command_size)),
+    **dict.fromkeys(
+        (c.QueueAlerts, c.RecordAlertDelivery, c.RecordAlertRefusal, c.ReportOutageAlert), _reserved(_command_size)
+    ),
     c.CreateRegistryCredential: _login,
     c.ClaimMachine: _reserved(_new("tokens")),
     c.ReportMachine: _reserved(_changed("machines")),

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.capabilities.alerts.destination import DeliveryError, Destination
+from node.capabilities.alerts.destination import DeliveryError, Destination, PermanentDeliveryError
 from node.capabilities.alerts.sending import deliver
 from node.capabilities.orchestrators.kubernetes.layout import SERVICE_NETWORK
 from node.http.ssrf import is_internal
@@ -178,3 +178,35 @@ def test_mail_that_reaches_only_some_recipients_names_the_others() -> None:
         boxes = MAIL | {"recipients": ("ops@example.org", "unknown@example.org")}
         fails("refuses unknown@example.org:", f"smtp+plain://127.0.0.1:{server.port}", "mail", **boxes)
     assert len(server.mails) == 1
+
+
+def test_longest_message_fits_discord_and_ntfy_and_counts_what_it_leaves_out():
+    message = replace(MESSAGE, items=(replace(HOST, what="x" * 300, advice="<@" * 50),) * 10, more=5)
+    with serving(Webhook()) as hook:
+        deliver(Destination(url=f"{hook.url}/slack"), "slack", message, "c" * 32, None)
+        deliver(Destination(url=hook.url), "ntfy", message, "c" * 32, None)
+    assert len(hook.posts[1].body) <= 4000
+    for text in (json.loads(hook.posts[0].body)["text"], hook.posts[1].body.decode()):
+        assert f"And {15 - text.count('Id: h')} more" in text
+        assert text.endswith("message m-1")
+
+
+def test_single_problem_that_escaping_makes_too_long_is_cut():
+    with serving(Webhook()) as hook:
+        message = replace(MESSAGE, items=(replace(HOST, what="&" * 500),))
+        deliver(Destination(url=f"{hook.url}/slack"), "slack", message, "c" * 32, None)
+    assert len(hook.messages()[0]["text"]) == 2000
+
+
+@pytest.mark.parametrize(("status", "is_final"), [(400, True), (404, True), (408, False), (429, False), (503, False)])
+def test_only_a_refusal_that_a_retry_cannot_change_is_final(status, is_final):
+    with serving(Webhook()) as hook:
+        hook.status = status
+        with pytest.raises(DeliveryError) as caught:
+            send(hook.url)
+    assert isinstance(caught.value, PermanentDeliveryError) == is_final
+
+
+def test_permanent_reply_of_a_mail_server_is_final():
+    with serving(MailServer()) as server, pytest.raises(PermanentDeliveryError):
+        send(f"smtp+plain://127.0.0.1:{server.port}", "mail", **MAIL | {"recipients": ("unknown@example.org",)})
