@@ -187,6 +187,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     finished: int | None
     out_of_memory: bool = False
     """Whether the kernel has ended it because it used too much memory."""
+    oom_killed_at: int | None = None
+    """When the kernel last killed any of its processes for lack of memory; None if this daemon has seen no kill."""
     was_stopped: bool = False
     """Whether `Engine.stop` signalled this run, which has ended. Known only for run-once containers, but durably."""
     secrets_version: int = 0

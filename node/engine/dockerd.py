@@ -89,6 +89,8 @@ LONGEST_STOP_CALL = 10.0
 """Longest stop timeout passed to Docker, in seconds.  Longer stops are polled, so that they hold no thread."""
 STOP_POLL_RANGE = (0.1, 2.0)
 """Minimum and maximum seconds between two polls of a container during a long stop."""
+OOM_BURST_MS = 10_000
+"""OOM kills in one container within this time count as one, since each counted kill is a write to the Raft log."""
 RECONNECT_AFTER = 1.0
 """Seconds before Docker's event stream is opened again after it has ended."""
 VOLUME_POLL_INTERVAL = 1.0
@@ -163,6 +165,8 @@ class DockerEngine:
         self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
         self.local_images = DockerImages(url, self._call, self._identities, resolv_dir.with_name("images"))
         self._cgroups = Cgroups()
+        self._oom_killed_at: dict[str, int] = {}
+        """The time of the last `oom` event that counted, by container id. Docker sends it with both cgroup versions."""
         self._has_swept = False
         """Whether files of containers that were removed while no daemon ran are gone."""
         self._kept_mtu: tuple[str, int] | None = None
@@ -226,9 +230,15 @@ class DockerEngine:
                 if container.external_id not in self._touched:
                     self._cache[container.external_id] = container
         self._unwritten = {each: mounts for each, mounts in self._unwritten.items() if mounts and each in listed}
+        self._oom_killed_at = {each: at for each, at in self._oom_killed_at.items() if each in listed}
         containers = (found[external_id] for external_id in listed if external_id in found)
         return tuple(
-            replace(each, image_id=self._identities.cached_id(each.image_id), engine_image_id=each.image_id)
+            replace(
+                each,
+                image_id=self._identities.cached_id(each.image_id),
+                engine_image_id=each.image_id,
+                oom_killed_at=self._oom_killed_at.get(each.external_id),
+            )
             for each in containers
         )
 
@@ -578,6 +588,10 @@ class DockerEngine:
         def on_event(event: dict[str, Any]) -> None:
             if str(event.get("status", "")).startswith("exec_"):
                 return  # Each run of a HEALTHCHECK causes three, and changes nothing; its result has its own event.
+            if event.get("Action") == "oom":
+                external_id, at = str(event["Actor"]["ID"]), int(event["timeNano"]) // 1_000_000
+                if abs(at - self._oom_killed_at.get(external_id, 0)) >= OOM_BURST_MS:
+                    self._oom_killed_at[external_id] = at
             self._invalidate(str(event.get("id", "")))
             wake()
 

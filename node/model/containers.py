@@ -88,6 +88,10 @@ class ContainerStatus(
     """Set while its host pauses or stops it on purpose, which then counts as no failure."""
     awaits_twin: Annotated[bool, Since(5)] = False
     """Whether the container cannot start because another runs the same program on its data (node.plan.host.twins)."""
+    oom_kills: Annotated[int, Since(6)] = 0
+    """How often the kernel has killed one of its processes for lack of memory. A burst counts once."""
+    oom_killed_at: Annotated[int, Since(6)] = 0
+    """The time of the last such kill, in milliseconds since the epoch."""
 
     @property
     def may_write_at_stop(self) -> bool:

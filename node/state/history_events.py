@@ -189,6 +189,8 @@ def _note_container(writer: HistoryWriter, old: Container | None, new: Container
     if new.removed is not None:
         writer.end(of, "removed", about=new)
     elif old is not None:
+        if new.seen.oom_kills > old.seen.oom_kills and not new.seen.out_of_memory:  # Else its exit says so.
+            writer.add(of, "oom", about=new, why="the kernel killed a process")
         _note_observed(writer, of, old, new)
 
 
@@ -198,6 +200,7 @@ def _is_quiet(old: Container, new: Container, who: str) -> bool:
         old.desired == new.desired
         and (old.seen.status == new.seen.status or new.seen.status in ("pulling", "created"))
         and old.seen.starts == new.seen.starts
+        and old.seen.oom_kills == new.seen.oom_kills
         and old.seen.paused == new.seen.paused
         and old.host_id == new.host_id
         and old.removed == new.removed

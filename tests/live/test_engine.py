@@ -720,3 +720,20 @@ async def test_own_container_with_the_labels_of_docker_compose_is_no_project(eng
         assert found == [("theirs", "shop", {"/var/lib/shop": "/data"})]
     finally:
         docker(lab, "rm", "theirs", "ours")
+
+
+async def test_oom_kill_of_a_child_is_seen_while_the_container_runs_on(engine):
+    said = {"command": ("sh", "-c", "sleep 1; dd if=/dev/zero of=/dev/null bs=200M count=1; sleep 1d")}
+    said |= {"memory": 32 * 2**20, "memory_swap": 32 * 2**20}
+    external_id = await engine.create(spec_of("busybox:latest", "r-oom", CLUSTER, said=said))
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(engine.watch, lambda: None)
+            await engine.start(external_id)
+            with trio.fail_after(30):
+                while (seen := (await engine.list_containers())[0]).oom_killed_at is None:
+                    await trio.sleep(0.05)
+            nursery.cancel_scope.cancel()
+        assert (seen.status, seen.out_of_memory, seen.oom_killed_at > seen.started) == ("running", False, True)
+    finally:
+        await engine.remove(external_id)

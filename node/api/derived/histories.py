@@ -47,6 +47,7 @@ _SENTENCES: Mapping[str, str] = {
     "error": "{} failed",
     "exit": "{} exited",
     "finishupgrade": "finished the upgrade of {}",
+    "oom": "{} ran out of memory",
     "pause": "{} was paused",
     "place": "placed {}",
     "reconcile": "{} was not complete",

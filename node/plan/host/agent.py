@@ -751,6 +751,8 @@ def observe(
         health=there.health,
         finished=there.finished,
         out_of_memory=there.out_of_memory,
+        oom_kills=row.seen.oom_kills + (there.oom_killed_at not in (None, row.seen.oom_killed_at)),
+        oom_killed_at=there.oom_killed_at or row.seen.oom_killed_at,
         secrets_version=there.secrets_version,
         step_failed=attempt.error is not None,
         anonymous_volumes=limit_anonymous_volumes(there.anonymous_volumes),

@@ -260,3 +260,12 @@ def test_order_in_which_a_command_writes_its_rows_does_not_matter() -> None:
         note_history(txn, stop, (0, 0))
         found.append(txn.finish().histories)
     assert found[0] == found[1]
+
+
+def test_process_that_is_killed_in_a_running_container_is_in_the_history_once():
+    state = running()
+    for kills in (1, 1, 2):
+        state = reported(state, 1, "running", starts=1, oom_kills=kills, oom_killed_at=kills)
+    last = events(state)[-1]
+    line = describe(HistoryEventRow(state.histories[history_id("service", 1)], last), state)
+    assert (line.endswith("_1 ran out of memory: the kernel killed a process"), last.times) == (True, 2)

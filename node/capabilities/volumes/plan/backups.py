@@ -13,6 +13,7 @@ import msgspec
 from node.commands import CreateVolumeTask
 from node.model import BackupMode, Container, Host, Service, State, TaskVolume, VolumeTask
 from node.model.cron import next_due
+from node.model.volume_backups import CANCELED
 from node.state.host_removal import MAX_NAMED
 from node.state.jobs import is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
@@ -505,6 +506,22 @@ def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, in
         if each.last_good is not None and not isinstance(each.schedule, str):
             due = _due_after(each.schedule, each.last_good.created)
         yield (each.row, problem, min(due, now)) if (problem := _problem_of(state, each, now)) else None
+
+
+def failed_manual_backups(state: State) -> Iterator[VolumeTask | None]:
+    """Yield the failed backups without a schedule, while some of their data exists and has had no good one since.
+
+    None lets the caller run other tasks.
+    """
+    tasks = (row for row in state.volume_tasks.values() if row.operation == "backup" and not row.keep)
+    if not (failed := [row for row in tasks if row.has_failed and row.message != CANCELED]):
+        return
+    saved_at, existing = (yield from last_backups(state)), set[tuple[int, str]]()
+    for environment_id in {row.environment_id for row in failed}:
+        existing |= {(each.host.id, each.volume.name) for each in (yield from volumes_in(state, environment_id))}
+    for row in failed:
+        keys = existing & {(row.host_id, each.name) for each in row.volumes}
+        yield row if any(saved_at.get(key, 0) < (row.finished or 0) for key in keys) else None
 
 
 def _problem_of(state: State, each: _Scheduled, now: int) -> str:

@@ -16,7 +16,7 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.capabilities.alerts.destination import DeliveryError, PartialDeliveryError
+from node.capabilities.alerts.destination import DeliveryError, PartialDeliveryError, PermanentDeliveryError
 from node.capabilities.alerts.dispatcher import THREADS, AlertDispatcher, AlertSender
 from node.capabilities.alerts.plan import DEFAULT_DELAY, FLAP_COOLDOWN
 from node.capabilities.monitoring.plan.problems.problem import Problem
@@ -26,6 +26,7 @@ from node.peers.rpc import LinkDownError
 from node.ports import ConsensusView, MemberView, Unavailable
 from protocol.ids import NodeId
 from protocol.messages import Kind
+from tests.fakes.problems import problems_in
 from tests.fakes.states import node_id
 from tests.node.capabilities.alerts.alert_site import Lead, add_receiver, problem
 
@@ -78,6 +79,8 @@ class AlertWorld:
         await trio.sleep(9000 if row.name == "slow" else self.rng.uniform(0, 20))
         if self.is_receiver_down:
             raise DeliveryError("down")
+        if any(each.key == "refused" for each in message.items):
+            raise PermanentDeliveryError("answers with status 400")
         self.got.append(message)
         if self.is_recipient_unknown:
             raise PartialDeliveryError("refuses bob")
@@ -253,3 +256,22 @@ async def test_partly_delivered_mail_is_an_error_and_is_sent_once(autojump_clock
         assert world.log.state.alert_receivers[1].error == "refuses bob"
 
     assert await run_seed(tmp_path, scene, 0) is None
+
+
+async def test_message_that_is_refused_for_good_holds_up_no_other_and_stays_visible(autojump_clock, tmp_path):
+    def shown(world, later=0):
+        found = problems_in(world.log.state, world.log.time_ms() + later)
+        return [(each.severity, "status 400" in each.what) for each in found if each.kind == "receiver"]
+
+    async def scene(world):
+        world.wrong = {"refused"}
+        await trio.sleep(3600)
+        assert shown(world) == [("warning", True)]
+        world.wrong.add("a")
+        await trio.sleep(DEFAULT_DELAY + 120)
+        assert world.heard_of("a") == ["firing"]
+        await trio.sleep(60)
+        assert (shown(world), shown(world, 8 * 86_400_000)) == ([("notice", True)], [])
+
+    for seed in range(10):
+        assert await run_seed(tmp_path, scene, seed) is None

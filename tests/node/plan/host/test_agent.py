@@ -28,8 +28,10 @@ from node.plan.host.agent import (
     LEFTOVER_MS,
     MAX_REMOVAL_ATTEMPTS,
     STEADY_MS,
+    Attempt,
     HostPlan,
     concerns_host,
+    observe,
     plan_host,
 )
 from node.plan.host.agent_steps import (
@@ -771,3 +773,11 @@ def test_container_is_recreated_only_once_the_state_has_the_volume_that_it_wrote
     (create,) = plan_host(state, 1, (), FRESH, NOW, state_is_current=True).actions
     assert isinstance(create, Create)
     assert create.spec.anonymous_volumes == stopped.anonymous_volumes
+
+
+@pytest.mark.parametrize(("killed_at", "expected"), [(None, (2, 70)), (70, (2, 70)), (90, (3, 90))])
+def test_each_oom_kill_is_counted_once_also_after_a_restart_of_the_daemon(killed_at, expected):
+    _, row = one()
+    row = msgspec.structs.replace(row, seen=msgspec.structs.replace(row.seen, oom_kills=2, oom_killed_at=70))
+    seen = observe(row, make(row, "running", oom_killed_at=killed_at), Attempt())
+    assert (seen.oom_kills, seen.oom_killed_at) == expected

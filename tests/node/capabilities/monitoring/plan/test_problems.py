@@ -29,6 +29,7 @@ from scripts.chaoslib.app.terminal import advised_restarts
 from tests.fakes.problems import problems_in
 from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import settled
+from tests.node.state.tables.test_volume_backups import DB, report, task, with_database
 
 VOTERS = (node_id(1), node_id(2), node_id(3))
 
@@ -231,3 +232,25 @@ def test_host_that_is_locked_out_points_to_its_alarm_before_it_speaks_of_a_recov
     alarm = HostAlarm(kind="alarm", text="THIS HOST HAS NO VALID CERTIFICATE")
     found, *_ = problems_in(grown(3), node=node_id(3), voters=VOTERS, stale_since=5, alarms=(alarm,))
     assert found.advice.startswith("this host's alarms may say why")
+
+
+def test_failed_backup_that_was_started_by_hand_is_a_problem_until_the_next_good_one_of_its_data():
+    replica = with_database()
+
+    def after(command, state, message=""):
+        replica.apply(command)
+        report(replica, state, message)
+        return [each.what for each in problems_in(replica.state) if each.kind == "backup" and each.severity != "notice"]
+
+    failure = ["the backup of db on h1 has failed: no space"]
+    assert after(task(), "failed", "it was canceled") == []
+    assert after(task(), "failed", "no space") == failure
+    assert after(task(volumes=(replace(DB, name="log", title="log"),)), "done") == failure
+    assert after(task(keep={"last": 1}), "done") == []
+    assert after(task(volumes=(replace(DB, name="gone", title="gone"),)), "failed", "no such volume") == []
+
+
+def test_repeated_oom_kills_in_running_containers_are_a_problem_for_a_day():
+    once, twice = (with_seen(serving(), 0, None, oom_kills=kills, oom_killed_at=5000) for kills in (1, 2))
+    assert (kinds(once, 6000), kinds(twice, 6000), kinds(twice, 6000 + DAY_MS)) == ([], ["out-of-memory"], [])
+    assert "mem_limit" in problems_in(twice, 6000)[0].advice
