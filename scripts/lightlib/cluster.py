@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -28,13 +29,15 @@ NODEJS = ROOT / ".venv" / "nodejs" / "bin" / "node"
 PATIENCE = 60.0
 """Default timeout; much longer than needed, because the machine may be busy."""
 LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
+MAX_RESERVED = 1000
+"""How many of the ports that a process has drawn last stay reserved for it."""
 ACTIVE = "this host is active"
 CLUSTER = "/v1/clusters/cluster"
 
 T = TypeVar("T")
 
 _may_fork = False
-_reserved = set[int]()
+_reserved = deque[int]()
 
 
 def allow_forks() -> None:
@@ -64,8 +67,8 @@ def eventually(
         time.sleep(max(step, min(waited / 10, 5 * step)))
 
 
-def free_port(address: str) -> int:
-    """Return a port of `address` that is free for TCP and UDP, and that no other call gets while this process runs.
+def free_port(address: str = "127.0.0.1") -> int:
+    """Return a port of `address` that is free for TCP and UDP, and reserve it for this process.
 
     Below those that the kernel draws for outgoing connections: one of them may be taken at any moment.
     """
@@ -90,7 +93,9 @@ def _reserve(port: int) -> None:
     if port in _reserved:
         raise OSError(f"port {port} is reserved")
     fcntl.lockf(_reservations(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
-    _reserved.add(port)
+    _reserved.append(port)
+    if len(_reserved) > MAX_RESERVED:
+        fcntl.lockf(_reservations(), fcntl.LOCK_UN, 1, _reserved.popleft())
 
 
 @cache

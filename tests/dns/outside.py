@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import trio
 from dnslib import RR, A, DNSRecord
 
-from tests.fakes.loopback import free_port
+from scripts.lightlib.cluster import free_port
 
 Mood = Callable[[bytes], list[bytes]]
 

@@ -14,9 +14,9 @@ from dns.listen import Listeners, bind_socket
 from dns.responder import Responder
 from dns.upstream import Upstreams
 from dns.zone import make_zone
+from scripts.lightlib.cluster import free_port
 from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask
-from tests.fakes.loopback import free_port
 
 pytestmark = pytest.mark.tier(2)
 

@@ -17,9 +17,9 @@ import trio
 from dns import control, wire
 from dns.control import ControlClient, ControlError, NeedFullError, ServerOptions, ensure_server, take_over
 from dns.zone import Zone, ZoneChange, make_zone
+from scripts.lightlib.cluster import free_port
 from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask, read
-from tests.fakes.loopback import free_port
 
 pytestmark = pytest.mark.tier(2)
 

@@ -20,7 +20,7 @@ from node.capabilities.orchestrators.kubernetes.finder import ApiFinder
 from node.commands import DrainHost, MarkHostDown, MarkHostUp, RemoveHost, SetHostState, StopDrainedHost, UpdateHost
 from protocol.pki import utc
 from scripts.lablib import kubernetes, procs
-from tests.fakes.loopback import free_port
+from scripts.lightlib.cluster import free_port
 from tests.fakes.replica import FakeReplica
 from tests.node.capabilities.orchestrators.kubernetes.test_care_plan import running
 

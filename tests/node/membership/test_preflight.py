@@ -16,7 +16,7 @@ from node.membership.probes import ProbeListener
 from node.ports import EngineError, EngineVersion
 from protocol.join import Finding
 from protocol.probe import ProbeKeys, derive_probe_key
-from tests.fakes.loopback import free_port
+from scripts.lightlib.cluster import free_port
 from tests.node.peers.certificates import authority
 from tests.protocol.test_join import FACTS, KERNEL
 

@@ -12,7 +12,7 @@ import pytest
 from node.auth.providers.ldap import MAX_FOUND, MAX_GROUPS, OpenLdap, OpenLdapSettings, _LdapProvider
 from node.auth.providers.provider import LoginRefused, PasswordProvider, ProviderError, ProviderUser
 from scripts.lablib.directories import BASE, PASSWORD, SERVICE_PASSWORD, Slapd, slapd
-from tests.fakes.loopback import free_port
+from scripts.lightlib.cluster import free_port
 
 pytestmark = pytest.mark.tier(2)
 

@@ -41,6 +41,7 @@ from node.model.secret_purposes import domain_purpose
 from node.ports import EngineError
 from protocol.ids import NodeId
 from scripts.lablib.suites import fetch_with_libraries
+from scripts.lightlib.cluster import free_port
 from tests.fakes.balancers import EMPTY, KEY as KEY_ROW, SEAL_PRIVATE, balancing, certified, changed, planned, serving
 from tests.fakes.states import node_id
 from tests.node.capabilities.balancers.test_plan import HOSTILE, hostile_state
@@ -60,10 +61,7 @@ class Rig:
         self.program = program
         self.folder, self.nursery = BalancerFolder.of(root / "balancers", "one"), nursery
         self.haproxy = self.new_daemon()
-        held = [socket.create_server(("", 0)) for _ in range(4)]
-        self.ports = {port: each.getsockname()[1] for port, each in zip((0, 42, 80, 443), held, strict=True)}
-        for each in held:
-            each.close()
+        self.ports = {port: free_port("0.0.0.0") for port in (0, 42, 80, 443)}
         self.target_port = self.ports[0]
         self.waiting: list[str] = []
         self.release = trio.Event()

@@ -34,7 +34,7 @@ from protocol.ids import Index, NodeId
 from protocol.join import Finding
 from protocol.messages import Kind
 from protocol.pki import certificate_from_pem, certificate_to_pem, issue, key_to_pem, new_csr, new_key
-from tests.fakes.loopback import free_port
+from scripts.lightlib.cluster import free_port
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit, carried_out, done, found, node_id
 from tests.node.peers.certificates import authority, ca_pem

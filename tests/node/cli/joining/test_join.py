@@ -17,7 +17,7 @@ from protocol.ids import NodeId, new_node_id
 from protocol.join import Endpoint, encode_join_info
 from protocol.pki import ca_digest
 from protocol.tokens import new_join_token, render_token
-from tests.fakes.loopback import free_port
+from scripts.lightlib.cluster import free_port
 from tests.node.peers.certificates import authority, ca_pem, credentials_of
 from tests.protocol.test_join import INFO, KERNEL
 

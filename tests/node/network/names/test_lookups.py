@@ -16,9 +16,9 @@ from node.ports import ContainerNetwork, EngineError
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
+from scripts.lightlib.cluster import free_port
 from tests.dns.outside import outside_resolver
 from tests.dns.questions import addresses_in, ask
-from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.plan.leader.services.test_lifecycle import settled, shop

@@ -10,8 +10,8 @@ from dns.responder import Responder
 from dns.upstream import Upstreams, parse_server
 from dns.zone import Zone, make_zone
 from node.network.names.self_check import check_dns_server
+from scripts.lightlib.cluster import free_port
 from tests.dns.outside import answer, outside_resolver
-from tests.fakes.loopback import free_port
 
 pytestmark = pytest.mark.tier(2)
 
