@@ -25,7 +25,7 @@ PAGES = [
     ROOT / ".github/CONTRIBUTING.md",
     *sorted((ROOT / "docs").rglob("*.md")),
 ]
-FROZEN = {ROOT / "node/state" / name for name in ("rules/configs.py", "tables/pull_tasks.py", "host_removal.py")}
+FROZEN = {ROOT / "node/state/host_removal.py"}
 """The refusals of these handlers are part of the replicated state; `with_current_advice` changes them in answers."""
 NAMED_FILE = re.compile(r"[A-Za-z0-9_-]+\.(md|py|toml|lock)")
 CITED_DOCUMENT = re.compile(r"(?<![\w./-])\w[\w./-]*\.md\b")

@@ -34,6 +34,7 @@ PROGRAMS: Mapping[str, str] = {
 }
 TEST_PROGRAMS: Mapping[str, str] = {
     "buildah": "buildah",
+    "busybox": "busybox-static",
     "mmdebstrap": "mmdebstrap",
     "shellcheck": "shellcheck",
     "docker-registry": "docker-registry",

@@ -6,14 +6,11 @@ all releases.
 
 import re
 
-_UPDATES = (
-    (re.compile(r"(such as (?:docker:)?nginx):1\.8-"), r"\1:1.30-"),  # Docker no longer pulls that tag.
-    (re.compile(r"\(Volumes in docs/services\.md\)"), "(`node host drain --with-data`)"),
-)
+_UPDATES = ((re.compile(r"\(Volumes in docs/services\.md\)"), "(`node host drain --with-data`)"),)
 
 
 def with_current_advice(message: str) -> str:
-    """Return a refusal's message with its outdated examples and references replaced."""
+    """Return a refusal's message with its outdated references replaced."""
     for pattern, replacement in _UPDATES:
         message = pattern.sub(replacement, message)
     return message

@@ -6,7 +6,6 @@ import subprocess
 import pytest
 
 from node.capabilities.volumes.backups.command import strict_shell
-from scripts.lablib import ground
 
 pytestmark = pytest.mark.tier(2)
 IMAGES = {
@@ -19,7 +18,6 @@ IMAGES = {
 
 @pytest.fixture(params=IMAGES)
 def run(request, tmp_path):
-    ground.install({"busybox": "busybox"}, print)
     for name, program in {**IMAGES[request.param], "gzip": "gzip"}.items():
         (tmp_path / name).symlink_to(shutil.which(program))
     variables = {"PATH": str(tmp_path), "PGDATA": str(tmp_path)}
