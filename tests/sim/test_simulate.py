@@ -212,6 +212,7 @@ def test_hosts_that_are_left_become_one_group_whenever_the_old_majority_returns(
     assert played(short(seed, scene="recovery")).failure is None
 
 
+@pytest.mark.tier(4)
 def test_relays_bring_the_state_of_a_recovered_cluster_to_its_hosts() -> None:
     for seed in filter(has_relays, range(31, 200)):
         story = RecoveryStory(seed, lambda line: None)
@@ -222,6 +223,7 @@ def test_relays_bring_the_state_of_a_recovered_cluster_to_its_hosts() -> None:
     pytest.fail("the leader has had to serve each host itself")
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("scene", sorted({*SCENES} - {"cluster", "group", "gossip"}))
 def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
     assert played(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace

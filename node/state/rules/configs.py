@@ -186,12 +186,12 @@ def check_labels(labels: Mapping[str, str]) -> None:
 def _check_image(image_uuid: str) -> None:
     image = image_uuid.removeprefix("docker:")
     if not image:
-        raise RefusedError("MissingRequired", "an image is needed, such as docker:nginx:alpine", "imageUuid")
+        raise RefusedError("MissingRequired", "an image is needed, such as docker:nginx:1.30-alpine", "imageUuid")
     if image == image_uuid:
-        message = f"expected docker:IMAGE as imageUuid, such as docker:nginx:alpine, got {image_uuid[:80]!a}"
+        message = f"expected docker:IMAGE as imageUuid, such as docker:nginx:1.30-alpine, got {image_uuid[:80]!a}"
         raise RefusedError("InvalidFormat", message, "imageUuid")
     if not _IMAGE.match(image):
-        message = f"{image[:80]!a} is no image: its name is one word, such as nginx:alpine"
+        message = f"{image[:80]!a} is no image: its name is one word, such as nginx:1.30-alpine"
         raise RefusedError("InvalidFormat", message, "imageUuid")
 
 

@@ -33,7 +33,7 @@ def create_pull_task(txn: Txn, command: CreatePullTask) -> Done:
     """
     live_environment(txn, command.environment_id)
     if len(command.image) > MAX_IMAGE or not _IMAGE.match(command.image):
-        raise RefusedError("InvalidFormat", f"{command.image[:60]!a} is no image, such as nginx:alpine", "image")
+        raise RefusedError("InvalidFormat", f"{command.image[:60]!a} is no image, such as nginx:1.30-alpine", "image")
     check_image_name(command.image, "image")
     if sum(len(name) + len(value) for name, value in command.labels.items()) > MAX_LABELS:
         raise RefusedError("MaxLengthExceeded", f"the labels have more than {MAX_LABELS} characters", "labels")
