@@ -11,6 +11,7 @@ from node.commands import SingleCommand
 from node.model import RefusedError, Service, State
 from node.state.ownership import why_not_owned
 from node.state.protection import ASK, Protection, is_harmless, launches_in
+from node.state.resources.volumes import writable_sources
 from node.state.rules.backups import own_settings
 from node.state.tables.backup_repositories import repository_of
 
@@ -36,8 +37,8 @@ def check_admission(
 
 
 def _added_to_backups(state: State, old: Service, new: Service) -> str | None:
-    """Return a named volume that a service gains while it is backed up on a schedule, with settings of its own."""
-    before, after = ({name for each in launches_in(row) for name in each.named_volumes} for row in (old, new))
+    """Return a volume that a service begins to write to, if it has a backup schedule with settings of its own."""
+    before, after = (writable_sources(launches_in(row)) for row in (old, new))
     if not (added := after - before):
         return None
     repository = repository_of(state, new.environment_id)

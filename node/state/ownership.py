@@ -1,8 +1,8 @@
 """Which stack has a volume, a secret, a network or an image tag, and so what a key for one stack may take.  Pure.
 
 The state's records decide: the services and containers that use a thing, the services that have left a volume on a
-host, and a secret's owner. A name never overrides them. It matters only where no record names a stack: a key cannot
-take a name in advance that `node compose` would give to another stack, nor data that somebody else has put there.
+host, and a secret's owner. A name never overrides them. It matters only where no record names a stack: there a key
+gets only the names that `node compose` gives its own stack, or it could take those of a later stack in advance.
 """
 
 from collections import defaultdict
@@ -35,10 +35,10 @@ def why_not_owned(state: State, stack: Stack, written: Sequence[tuple[Any, Any]]
     for old, new in written:
         if refused := min((each for each in _wanted(state, stack, old, new) if not owners.allows(*each)), default=None):
             what = f"the {_NOUNS[refused[0]]} {refused[1][:60]!a} does not belong to the stack {stack.name}"
-            return f"{what}, to which this key is limited: use another name, or ask a member"
+            return f"{what}, to which this key is limited: use a name that begins with {stack.name}_, or ask a member"
         for image in _pulled(old, new):
             if split_image(image) in owners.unpullable:
-                why = "another stack uses that tag, and is not known to get it from a registry"
+                why = "another stack runs an image that was built on a host under that tag"
                 return f"a key for one stack cannot pull {image[:80]!a}, since {why}: use another tag, or ask a member"
     return None
 
@@ -86,8 +86,7 @@ class _Owners:
         # What a member has given the stack to read is not its own.
         if self._stack.id in holders and (field, name) not in self._own_uses:
             return True
-        namesake = self._namesake(name)
-        return namesake == self._stack.id or (namesake is None and not holders)
+        return self._namesake(name) == self._stack.id
 
     def _rows(self) -> Iterator[Service | Container]:
         services = (self._replaced.get(key, row) for key, row in self._state.services.items())
@@ -127,13 +126,12 @@ class _Owners:
 
     @cached_property
     def unpullable(self) -> set[tuple[str, str, str]]:
-        """The `split_image` of each tag under which others may run an image that was built on a host."""
+        """The `split_image` of each tag under which others run an image that was built on a host."""
         found = set[str]()
         for row in (row for row in self._rows() if row.stack_id != self._stack.id):
             if isinstance(row, Container):
-                found.update(() if row.build and row.build.digest else (row.launch.image,))
-                continue
-            builds = [pair for version in versions_of(row) for pair in version.builds.items()]
+                builds = [(row.launch.image, row.build)] if row.build else []
+            else:
+                builds = [pair for version in versions_of(row) for pair in version.builds.items()]
             found.update(image for image, build in builds if not build.digest)
-            found.update({each.image for each in launches_in(row)}.difference(dict(builds)))
         return set(map(split_image, found))

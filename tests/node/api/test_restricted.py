@@ -377,7 +377,7 @@ async def test_restricted_member_brings_no_volume_under_the_retention_of_a_servi
     replica.apply(c.SetServiceState(id=int(row["id"][2:]), state="active"))
     daily = {key: replace(each, backup={"every": "1d"}) for key, each in replica.state.backup_repositories.items()}
     url, start = f"{row['links']['self']}?upgrade", replace(replica.state, backup_repositories=daily)
-    for added, wanted in (("other:/b", status), ("/scratch", 202)):
+    for added, wanted in (("other:/b", status), ("other:/b:ro", 202), ("/scratch", 202)):
         replica.restore(start)
         answer = await site.ask("POST", url, upgrade(config | {"dataVolumes": ["kept:/a", added]}))
         assert answer.status == wanted, answer.body

@@ -65,9 +65,9 @@ async def create(site, body):
     "body",
     [
         *map(volume, ("shop_admin_db", "shop_db2", "shop_db2.before-12345678", "shop_alone")),
-        *map(volume, ("billing_later", "shop_admin_later")),
+        *map(volume, ("billing_later", "shop_admin_later", "future_db")),
         *map(mounted, ("shop_admin_key", "unused")),
-        *map(network, ("shop_inner", "billing_default", "billing_later")),
+        *map(network, ("shop_inner", "billing_default", "billing_later", "future_default")),
         {"launchConfig": PLAIN, "networks": [{"name": "inner"}]},
     ],
 )
@@ -76,9 +76,7 @@ async def test_key_adds_nothing_that_is_another_stacks_or_will_be(site, body):
     assert (answer.status, "ask a member" in answer.body.get("detail", "")) == (403, True)
 
 
-@pytest.mark.parametrize(
-    "body", [volume("shop_new"), volume("cache"), mounted("shop_token"), mounted("smtp"), network("edge")]
-)
+@pytest.mark.parametrize("body", [volume("shop_new"), mounted("shop_token"), mounted("smtp"), network("shop_edge")])
 async def test_key_adds_what_nobody_else_has(site, body):
     assert (await create(site, body)).status == 201
 
@@ -99,8 +97,8 @@ async def test_key_writes_only_the_secrets_of_its_stack(site):
     assert (await site.ask("PUT", "shop_token", {"value": "bWluZQ=="})).status == 200
 
 
-@pytest.mark.parametrize(("digest", "status"), [(None, 403), ("", 403), (f"sha256:{'b' * 64}", 201)])
-async def test_key_pulls_a_tag_of_another_stack_only_if_that_follows_a_registry(site, digest, status):
+@pytest.mark.parametrize(("digest", "status"), [(None, 201), ("", 403), (f"sha256:{'b' * 64}", 201)])
+async def test_key_pulls_a_tag_of_another_stack_unless_that_was_built_on_a_host(site, digest, status):
     builds = {} if digest is None else {"billing-web": ImageBuild(id=f"sha256:{'a' * 64}", digest=digest)}
     row = replace(site.start.services[site.number("web")], builds=builds)
     site.world.replica.restore(replace(site.start, services={**site.start.services, row.id: row}))
