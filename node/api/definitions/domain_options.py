@@ -12,7 +12,8 @@ from node.http.server.errors import ApiError
 from node.model import Domain, LaunchConfig, Service, State
 from node.state.rules.domains import MAX_RANGES, MAX_USERS, route_of
 from node.state.traffic.certificates import certificates_by_name
-from node.state.traffic.domains import format_options, inherit_options, parse_domain, with_options, without_hashes
+from node.state.traffic.domain_edits import inherit_options
+from node.state.traffic.domains import format_options, parse_domain, with_options, without_hashes
 
 DOMAIN_OPTIONS = Definition(
     id="domainOptions",

@@ -40,7 +40,7 @@ from node.compose.project import (
     to_compose_service,
 )
 from node.http.server.errors import ApiError
-from node.model import NO_OPTIONS, Container, Domain, DomainOptions, Service, ServiceConfig, Stack, StackFiles, State
+from node.model import NO_OPTIONS, Container, Domain, Service, ServiceConfig, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
 from node.state.protection import ProtectionCache
 from node.state.resources.volumes import anonymous_paths, data_on_host
@@ -49,7 +49,8 @@ from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX
 from node.state.rules.domains import route_of
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
-from node.state.traffic.domains import DomainSource, inherit_options, is_built_in_balancer, published_domains
+from node.state.traffic.domain_edits import keep_manual_changes
+from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
 from node.state.units import launches_of
 
 if TYPE_CHECKING:
@@ -108,27 +109,28 @@ def _on_one_host(project: Project, state: State, environment_id: int, rows: Sequ
 
 
 def _with_manual_options(project: Project, stack: Stack, rows: Sequence[Service]) -> Project:
-    """Give the project's domains the options that were set by hand, which are those that the stack's files lack."""
+    """Give the project's domains what was set by hand, which is what differs from the stack's files."""
     if not any(each.options != NO_OPTIONS for row in rows for each in row.domains):
         return project
-    declared: dict[tuple[str, str], DomainOptions] = {}
-    with suppress(ApiError):  # The stack has no files, or they are no longer valid.
-        earlier = _read(stack.name, stack, rows).services.values()
-        declared = {route_of(domain): domain.options for each in earlier for domain in each.config.domains}
-
-    def manual(domain: Domain) -> Domain:
-        own = msgspec.structs.asdict(declared.get(route_of(domain), NO_OPTIONS))
-        unset = {name: getattr(NO_OPTIONS, name) for name, value in own.items() if value}
-        return domain.with_options(msgspec.structs.replace(domain.options, **unset))
-
+    earlier: dict[str, Sequence[Domain]] = {
+        row.name.lower(): [each.with_options(NO_OPTIONS) for each in row.domains] for row in rows
+    }
+    with suppress(ApiError):  # Without valid files, only the options count as set by hand.
+        earlier |= {name: each.config.domains for name, each in _read(stack.name, stack, rows).services.items()}
+    taken = {route_of(domain) for each in project.services.values() for domain in each.config.domains}
     services = dict(project.services)
     for name, service in project.services.items():
         routes = set(map(route_of, service.config.domains))
-        old = [
-            manual(each) for row in rows for each in row.domains if row.name.lower() == name or route_of(each) in routes
-        ]
+        # A domain may move from one service to another.
+        live = [each for row in rows for each in row.domains if row.name.lower() == name or route_of(each) in routes]
+        declared = {
+            route_of(each): each
+            for owner, domains in earlier.items()
+            for each in domains
+            if owner == name or route_of(each) in routes
+        }
         try:
-            domains = inherit_options(old, service.config.domains)
+            domains = keep_manual_changes(declared, live, service.config.domains, taken)
         except ValueError as error:
             raise ApiError("InvalidOption", str(error), field="dockerCompose") from None
         services[name] = replace(service, config=msgspec.structs.replace(service.config, domains=domains))

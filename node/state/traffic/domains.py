@@ -1,7 +1,7 @@
 """Parsing and listing of domains (host names published with HTTPS), and their rules for the built-in balancer."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from hashlib import sha256
 from typing import Any, Literal
@@ -90,34 +90,8 @@ def with_options(domains: Iterable[Domain], options: Mapping[str, Any]) -> tuple
     return tuple(each.with_options(msgspec.convert(found.get(route_of(each), {}), DomainOptions)) for each in domains)
 
 
-def inherit_options(old: Sequence[Domain], new: Sequence[Domain]) -> tuple[Domain, ...]:
-    """Return `new`, where each domain also has the options of its predecessor in `old` that it does not set itself.
-
-    The predecessor has the same name and path. Failing that, the domains that come replace those that go, in order.
-    Raises ValueError if their numbers differ, so that a restriction would be lost.
-    """
-    before, after = ({route_of(each): each for each in domains} for domains in (old, new))
-    gone = [each for key, each in before.items() if key not in after]
-    added = [key for key in after if key not in before]
-    if len(gone) == len(added):
-        before |= zip(added, gone, strict=True)
-    elif added and (lost := next((each for each in gone if _restrictions_of(each.options)), None)):
-        why = f"{lost.name}{lost.path} has restrictions, and it is unclear which domain replaces it"
-        raise ValueError(f"{why}: edit domains in one step, and add or remove them in another")
-    return tuple(_inherit(each, before.get(route_of(each), each)) for each in new)
-
-
-def _inherit(domain: Domain, predecessor: Domain) -> Domain:
-    kept = msgspec.structs.replace(
-        predecessor.options,
-        strip_prefix=predecessor.options.strip_prefix and bool(domain.path),
-        certificate=predecessor.options.certificate if predecessor.name == domain.name else "",
-    )
-    merged = msgspec.to_builtins(kept) | msgspec.to_builtins(domain.options)  # These omit what is not set.
-    return domain.with_options(msgspec.convert(merged, DomainOptions))
-
-
-def _restrictions_of(options: DomainOptions) -> list[str]:
+def restrictions_of(options: DomainOptions) -> list[str]:
+    """Return the names of the options that keep visitors out."""
     return [key for key in _RESTRICTIONS if getattr(options, key)]
 
 
@@ -140,7 +114,7 @@ def lifted_restrictions(
         one, other = (_options_at(names, name, path) for names in (old, new))
         successor = ""
         if one and not other and added:
-            route, other = max(added.items(), key=lambda each: len(_restrictions_of(each[1])))
+            route, other = max(added.items(), key=lambda each: len(restrictions_of(each[1])))
             successor = f", which {''.join(route)} replaces"
         pairs = {key: (getattr(one, key), getattr(other, key)) for key in _RESTRICTIONS if one and other}
         widened = [key for key, (was, now) in pairs.items() if or_widened and key != "rate_limit" and {*now} - {*was}]

@@ -93,3 +93,31 @@ async def test_readonly_member_finds_no_hash_in_files_variables_or_labels(world)
         for path in (url, f"{url}/services", f"{url}/composeconfig", f"{INSIDE}/environments?fields=dockerCompose"):
             answer = await caller.client.raw("GET", path, b"", caller.headers)
             assert (answer.status, HASH[7:].encode() in answer.body) == (200, sees), path
+
+
+@pytest.mark.parametrize("name", ["a.example", "b.example"])
+async def test_new_answers_keep_a_restricted_path_that_was_added_by_hand(name):
+    client, stack, url = await guarded()
+    await client.put(url, {"domains": ["a.example", "a.example/admin"], "domainOptions": {"a.example/admin": GUARD}})
+    assert (await client.post(f"{stack}?action=upgrade", {"environment": {"NAME": name}})).status == 202
+    assert (await client.get(url)).body["domainOptions"] == {f"{name}/admin": GUARD}
+
+
+@pytest.mark.parametrize("name", ["a.example", "b.example"])
+async def test_new_answers_do_not_widen_what_was_narrowed_by_hand(name):
+    client, stack, url = await guarded(FILE % ", allow: [10.0.0.0/8], rate_limit: 5", {"allow": ["10.1.1.1"]})
+    assert (await client.post(f"{stack}?action=upgrade", {"environment": {"NAME": name}})).status == 202
+    assert (await client.get(url)).body["domainOptions"] == {name: {"allow": ["10.1.1.1"], "rateLimit": 5}}
+
+
+async def test_domain_that_was_renamed_by_hand_takes_its_options_back_to_the_name_of_the_files():
+    client, stack, url = await guarded()
+    await client.put(url, {"domains": ["b.example"]})
+    assert (await client.post(f"{stack}?action=upgrade", {"environment": {"NAME": "a.example"}})).status == 202
+    assert (await client.get(url)).body["domainOptions"] == {"a.example": GUARD}
+
+
+async def test_restriction_is_not_given_to_another_domain_by_its_place_in_the_list():
+    client, _, url = await guarded()
+    await client.put(url, {"domains": ["a.example", "www.example"]})
+    assert (await client.put(url, {"domains": ["www.example.org", "a.example.org"]})).status == 422
