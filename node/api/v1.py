@@ -266,7 +266,7 @@ class Api:
         if (audited.path.scope, audited.path.id) != (None, None):
             return None
         audited.caller = self._caller_or_anonymous(audited.request, dict(audited.params))
-        status, body, headers = await handle_token(audited, urls, self._replica.state, self._node.access)
+        status, body, headers = await handle_token(audited, urls, self._replica.state, self._node)
         return _json(status, msgspec.json.encode(body), headers)
 
     async def _handle_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:

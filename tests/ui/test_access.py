@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
+from node.api.calls.browser import split_session
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 from tests.ui.conftest import NETWORK, PROJECT, address_of, other_site, profile
 
@@ -43,8 +44,9 @@ class Admin:
 
     def open(self, page: Page, path: str = "/") -> None:
         """Open a page, logged in."""
-        page.context.add_cookies([{"name": "token", "value": self._session, "url": address_of(self.node)}])
-        page.goto(address_of(self.node, path))
+        for_page, for_cookie = split_session(self._session)
+        page.context.add_cookies([{"name": "token", "value": for_cookie, "url": address_of(self.node)}])
+        page.goto(address_of(self.node, f"{path}#session={for_page}"))
 
 
 @pytest.fixture(scope="module")
@@ -354,3 +356,16 @@ def test_administrator_allows_host_privileges_and_makes_a_key_with_limits(page: 
         page.get_by_label(label).select_option(label=choice)
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_text("restricted, blog, until 20")).to_be_attached()
+
+
+def test_link_to_the_command_line_works_with_a_session(page, admin):
+    admin.open(page, "/env/1a5/api?open=command-line")
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Download the package").click()
+    assert download.value.failure() is None
+
+
+def test_page_with_the_clusters_certificate_names_the_address_that_other_clients_can_use(page, node):
+    page.goto(address_of(node, "/env/1a5/api").replace("http:", "https:"))
+    log_in(page)
+    expect(page.get_by_text(address_of(node, PROJECT), exact=True)).to_be_visible()

@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from node.api.calls.browser import is_browser
+from node.api.calls.call import NodeContext
 from node.api.calls.context import Scope, urls_of
 from node.config import is_loopback
 from node.http.server.errors import http_error
@@ -49,3 +50,12 @@ def redirect_to_tls(request: Request, state: State) -> Response | None:
 
 def _is_private(request: Request) -> bool:
     return request.scheme == "https" or request.is_local or is_loopback(request.client)
+
+
+def clients_use_http(request: Request, node: NodeContext) -> bool:
+    """Return whether the lines that a page offers for other clients need `http://` to work as they are.
+
+    A browser can accept the certificate that the cluster has signed, but curl, webhooks and Rancher's clients do not.
+    """
+    is_direct = request.scheme == "https" and request.header("x-forwarded-proto") is None
+    return is_direct and not node.has_own_certificate and node.plain_http == "anywhere"

@@ -19,9 +19,10 @@ from node.api.calls.browser import (
     is_browser,
     split_session,
 )
-from node.api.calls.call import Urls
+from node.api.calls.call import NodeContext, Urls
 from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
+from node.api.calls.plain_http import clients_use_http
 from node.api.definitions.identities import external_values, identities_of
 from node.api.resources.listing import empty_collection
 from node.api.resources.output import Json
@@ -168,20 +169,21 @@ async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Heade
     return headers
 
 
-async def handle_token(audited: AuditedRequest, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
+async def handle_token(
+    audited: AuditedRequest, urls: Urls, state: State, node: NodeContext
+) -> tuple[int, Json, Headers]:
     """Handle a request to `/v1/token`; return the HTTP status, the body and extra headers.
 
     GET tells how to log in and who is logged in. POST logs in. DELETE ends the request's own session or, with
-    `?all=true`, all sessions of its account. `audited` is the parsed request with its caller; `access` performs logins
-    and logouts.
+    `?all=true`, all sessions of its account. `audited` is the parsed request with its caller.
     """
     match audited.method:
         case "GET":
             account = find_account(state, audited.caller.account_id or 0)
-            rows = [_values(state, urls, account)]
+            rows = [{**_values(state, urls, account), "clientsUseHttp": clients_use_http(audited.request, node)}]
             return 200, {**empty_collection("token", urls.collection("tokens")), "data": rows}, ()
         case "POST":
-            return await _log_in(audited.request, audited.caller, urls, state, access)
+            return await _log_in(audited.request, audited.caller, urls, state, node.access)
         case "DELETE":
-            return 200, _values(state, urls), await _log_out(audited, urls, access)
+            return 200, _values(state, urls), await _log_out(audited, urls, node.access)
     raise ApiError("Method not allowed")

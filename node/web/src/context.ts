@@ -20,8 +20,13 @@ export interface Me {
   readonly authProvider: string | null;
   /** The account; if it is one of a provider, then its person and their groups. */
   readonly identities: readonly Identity[] | null;
+  /** Whether other clients would refuse this page's certificate, while the node also takes plain HTTP. */
+  readonly clientsUseHttp: boolean;
 }
 export const me = signal<Me | null>(null);
+/** The address for lines that people copy into other clients. */
+export const clientOrigin = (): string =>
+  me.value?.clientsUseHttp ? location.origin.replace(/^https/, "http") : location.origin;
 /** The login provider that is on. */
 export const provider = computed(() => PROVIDERS.find((each) => each.type === me.value?.authProvider));
 

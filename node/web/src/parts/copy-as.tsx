@@ -1,5 +1,7 @@
 /** How to get the same elsewhere: as a command, with curl, or in the API's own pages. */
+
 import { localPath } from "../api/client.ts";
+import { clientOrigin } from "../context.ts";
 import { speak } from "../words/index.ts";
 import { Dialog } from "./dialog.tsx";
 import { Copyable } from "./form.tsx";
@@ -41,7 +43,7 @@ export function CopyAs({ self, commands, onClose }: Props) {
         <Copyable text={commands.join("\n")} label={`${words.title}: ${words.command}`} />
         <h3>{words.curl}</h3>
         <Copyable
-          text={`curl -u "$ACCESS_KEY:$SECRET_KEY" ${quote(`${location.origin}${path}`)}`}
+          text={`curl -u "$ACCESS_KEY:$SECRET_KEY" ${quote(`${clientOrigin()}${path}`)}`}
           label={`${words.title}: ${words.curl}`}
         />
         <p>

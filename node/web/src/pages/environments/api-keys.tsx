@@ -1,8 +1,10 @@
 /** Keys for programs, and the command line that uses them.  A key's secret is shown once. */
+
 import { useRef, useState } from "preact/hooks";
 import { post, remove } from "../../api/client.ts";
+import { withSession } from "../../api/session.ts";
 import type { ApiKey, Resource } from "../../api/types.ts";
-import { clock, listUrl, mayCreate, me, projectId, projects, store } from "../../context.ts";
+import { clientOrigin, clock, listUrl, mayCreate, me, projectId, projects, store } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Ask, Dialog } from "../../parts/dialog.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
@@ -169,7 +171,7 @@ export default function ApiKeys() {
   );
 }
 
-const endpoint = (): string => `${location.origin}/v1/projects/${projectId.value}`;
+const endpoint = (): string => `${clientOrigin()}/v1/projects/${projectId.value}`;
 const nameOf = (row: ApiKey): string => row.name || row.publicValue || row.id;
 
 const stacks = () => store.value?.rows("environments") ?? [];
@@ -344,8 +346,8 @@ function Secret({ row, onClose }: { row: ApiKey; onClose: () => void }) {
   const [isSaved, setSaved] = useState(false);
   const { publicValue: access, secretValue: secret } = row;
   const isOfEnvironment = row.accountId === projectId.value;
-  const api = isOfEnvironment ? endpoint() : `${location.origin}/v1/projects`;
-  const curl = `curl -u ${access}:${secret} ${row.metricsOnly ? `${location.origin}/metrics` : api}`;
+  const api = isOfEnvironment ? endpoint() : `${clientOrigin()}/v1/projects`;
+  const curl = `curl -u ${access}:${secret} ${row.metricsOnly ? `${clientOrigin()}/metrics` : api}`;
   const compose = `rancher-compose --url ${endpoint()} --access-key ${access} --secret-key ${secret} up -d`;
   return (
     <Dialog title={words.made} onClose={onClose} isWide isHeld={!isSaved}>
@@ -398,7 +400,7 @@ function CommandLine() {
         <>
           <Copyable text={value.command} label={words.copyInstall} />
           <p>
-            <a href={new URL(value.links["package"] ?? "").pathname} download={value.fileName}>
+            <a href={withSession(new URL(value.links["package"] ?? "").pathname)} download={value.fileName}>
               {words.download}
             </a>{" "}
             <code class="soft">{value.fileName}</code>

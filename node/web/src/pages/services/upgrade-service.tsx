@@ -113,7 +113,7 @@ function Upgrade({ id }: { id: string }) {
 
 /** Return the launchConfigs of a unit: the service's own, and those of its sidekicks. */
 function configsOf(service: Service): readonly (Config & { name?: string })[] {
-  return [service.launchConfig, ...service.secondaryLaunchConfigs] as unknown as readonly Config[];
+  return [service.launchConfig, ...(service.secondaryLaunchConfigs ?? [])] as unknown as readonly Config[];
 }
 
 /** For the comparison: the service's own fields, and below them those of its sidekicks by name. */

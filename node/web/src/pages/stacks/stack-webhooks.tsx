@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { post, remove } from "../../api/client.ts";
 import type { Environment, Webhook } from "../../api/types.ts";
-import { listUrl, mayCreate } from "../../context.ts";
+import { clientOrigin, listUrl, mayCreate } from "../../context.ts";
 import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
@@ -66,7 +66,7 @@ export function Webhooks({ stack }: { stack: Environment }) {
       {made && (
         <div class="note stack" role="status">
           <p>{words.once(made.name ?? "")}</p>
-          <Copyable text={made.url ?? ""} />
+          <Copyable text={(made.url ?? "").replace(location.origin, clientOrigin())} />
         </div>
       )}
       <Table
