@@ -170,7 +170,7 @@ class EntryStory:
         identity, state = founded.identity, read_state(folder)
         self.ca = certificate_from_pem(identity.ca_pem.encode())
         self.check.keep_identity(identity)
-        self.check.keep_token(parse_token(founded.join_token))
+        self.check.keep_token(parse_token(founded.join_token), self.wall() + DAY)
         self.check.keep_ca(self.ca, identity, state)
         council = Council(
             self.rng, self.check, self.wall, identity.node, make_config([identity.node]), [(trio.current_time(), state)]

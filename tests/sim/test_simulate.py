@@ -25,6 +25,7 @@ from node.commands import (
     RecordVolumeHomes,
     RemoveServiceLink,
     ReportHealth,
+    RewindTimers,
     SingleCommand,
 )
 from node.model import Result
@@ -149,7 +150,8 @@ def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
     elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
     elsewhere |= {MarkUnconfirmedCopies, RecordFoundCopies, FinishDataSearch}
-    missing = without_effect(COMMANDS - elsewhere, (short(seed, scene="state") for seed in (*RARE_SEEDS, *range(200))))
+    here = COMMANDS - elsewhere - {RewindTimers}  # Only in test_clocks.py does the time of the log go back.
+    missing = without_effect(here, (short(seed, scene="state") for seed in (*RARE_SEEDS, *range(200))))
     assert not missing, "see FIELDS and OFTEN in tests/sim/state_wishes.py"
     scenes = ("subsystems", "services", "entry", "self-upgrade", "moves", "releases", "schedules")
     missing = without_effect(elsewhere, (short(seed, scene=scene) for seed in range(20) for scene in scenes))
