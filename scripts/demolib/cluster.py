@@ -26,6 +26,10 @@ def find_in_docker(name: str) -> str:
     return f"docker ps -q --filter label=io.rancher.container.name={name}"
 
 
+OWN_CA = '--ca "$(node status --socket /run/corral/api.sock | grep -om1 "sha256:[0-9a-f]*")"'
+"""The option with which a shell on a host names the cluster's CA."""
+
+
 class NotSoError(AssertionError):
     """Something that was waited for did not become so."""
 

@@ -6,6 +6,7 @@ h1 starts the cluster and stays in the first environment; people type there.  Th
 import json
 from dataclasses import dataclass
 
+from scripts.demolib.cluster import OWN_CA
 from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Act, Stage, Step
 from scripts.demolib.worlds import lab_cluster
@@ -119,7 +120,7 @@ class Tour:
         stage.run(DESK, "node env add-member prod carol --role readonly")
         home = "HOME=/run/carol"
         stage.run(DESK, f"{home} node ctx add office --url {stage.world.url(DESK)}")
-        stage.run(DESK, f"echo 'pw of carol' | {home} node login carol --password-stdin --context office")
+        stage.run(DESK, f"echo 'pw of carol' | {home} node login carol --password-stdin --context office {OWN_CA}")
         stage.run(DESK, f"{home} node {self.name} {self.access} --install --context office --env prod")
         stage.expect("carol sees what runs", "web" in stage.run(DESK, f"{home} {self._line(self.listing)}"))
         said = stage.run(DESK, f"{home} {self._line(self.remove)} 2>&1", code=1)

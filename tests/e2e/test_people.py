@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from scripts.demolib.cluster import Cluster
+from scripts.demolib.cluster import OWN_CA, Cluster
 from tests.e2e.day import ADMIN, MEMBERS, ROLES, Day
 
 
@@ -58,7 +58,7 @@ def test_chosen_environment_is_the_one_that_commands_work_in(team: Cluster) -> N
 def test_person_who_may_only_look_changes_nothing(team: Cluster) -> None:
     team.node("h3", "ctx", "add", "office", "--url", "http://h2:8080")
     try:
-        typed(team, "h3", "echo 'pw of carol' | node login carol --password-stdin --context office")
+        typed(team, "h3", f"echo 'pw of carol' | node login carol --password-stdin --context office {OWN_CA}")
         assert team.node("h3", "env", "ls", "-q", "--context", "office").split() == ["1a5"]
         assert "refused" in typed(team, "h3", "node stack create mine --context office", check=False)
         assert "mine" not in team.node("h3", "stack", "ls", "--context", "office")

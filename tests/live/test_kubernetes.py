@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from scripts.demolib.cluster import Cluster, Json, eventually
+from scripts.demolib.cluster import OWN_CA, Cluster, Json, eventually
 from scripts.lablib import cgroups
 from tests.e2e.traces import traces
 from tests.labs import own_lab
@@ -189,7 +189,7 @@ def test_a_readonly_member_looks_and_is_refused_the_rest(kube: Kube) -> None:
     kube.cluster.node("h1", "env", "add-member", "Default", "carol", "--role", "readonly")
     fetch = "node kubernetes config --context carol --env Default >/etc/carol.conf"
     add = "node ctx add carol --url http://h2:8080"
-    login = f"{add}; echo 'pw of carol' | node login carol --password-stdin --context carol"
+    login = f"{add}; echo 'pw of carol' | node login carol --password-stdin --context carol {OWN_CA}"
     kube.sh("h1", f"export HOME=/run/carol; {login}; {fetch}")
     assert "box" in kube.run("get", "pods", who="carol").stdout
     for words in (("delete", "pod", "box"), ("get", "secrets"), ("exec", "box", "--", "true")):
