@@ -214,6 +214,7 @@ def all_down(cluster: Cluster) -> Iterator[None]:
         cluster.lab.detach(host, ["node", "start"], cluster.lab.log_path(host))
 
 
+@pytest.mark.tier(4)
 def test_power_loss_brings_the_same_host_back_with_its_containers(day: Day) -> None:
     cluster, lab = day.cluster, day.lab
     node_id = cluster.cluster("h2")["nodeId"]

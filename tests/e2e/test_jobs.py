@@ -35,6 +35,7 @@ def service(cluster: Cluster, name: str) -> Json:
     return next(row for row in cluster.rows("h1", "services") if row["name"] == name)
 
 
+@pytest.mark.tier(4)
 def test_jobs_run_once(batch: Cluster) -> None:
     eventually(lambda: [row["exitCode"] for row in jobs(batch)] == [3, 3, None, None], "one job has failed")
     eventually(lambda: list(runs(batch).values()) == [1] * 4, "each container has started")

@@ -9,6 +9,8 @@ from tests.e2e.day import NGINX_1, SPARE, Day
 from tests.e2e.traces import traces
 from tests.tiers import variants
 
+pytestmark = pytest.mark.tier(4)
+
 
 @pytest.fixture
 def spare(day: Day) -> Iterator[Cluster]:
@@ -44,7 +46,6 @@ def test_leaving_removes_all_trace_and_nothing_else(spare: Cluster) -> None:
     eventually(lambda: len(spare.cluster("h1")["voters"]) == 3, "three voters remain")
 
 
-@pytest.mark.tier(4)
 def test_host_with_data_leaves_only_after_its_volume_is_pruned(spare: Cluster) -> None:
     lab = spare.lab
     spare.join(SPARE, "h1", spare.node("h1", "token", "create", "--env", "dev", "-q").strip())
@@ -63,7 +64,6 @@ def test_host_with_data_leaves_only_after_its_volume_is_pruned(spare: Cluster) -
     spare.node(SPARE, "leave", "--yes")
 
 
-@pytest.mark.tier(4)
 @pytest.mark.parametrize("is_rebooted", variants([False], [True]), ids=["killed", "after a power loss"])
 def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted: bool) -> None:
     """Its old containers, network, tunnel and DNS server are in the way of the new membership."""
@@ -97,7 +97,6 @@ def test_host_that_lost_its_data_folder_joins_again(spare: Cluster, is_rebooted:
     assert traces(lab, SPARE) == before
 
 
-@pytest.mark.tier(4)
 def test_host_whose_daemon_is_stopped_leaves_by_force_without_a_trace(spare: Cluster) -> None:
     before = traces(spare.lab, SPARE)
     spare.join(SPARE, "h1", spare.node("h1", "token", "create", "--env", "dev", "-q").strip())
@@ -108,7 +107,6 @@ def test_host_whose_daemon_is_stopped_leaves_by_force_without_a_trace(spare: Clu
     spare.node("h1", "host", "rm", SPARE, "--force", "--yes", "-q")
 
 
-@pytest.mark.tier(4)
 def test_last_host_leaves_only_by_force_and_without_a_trace(spare: Cluster) -> None:
     before = traces(spare.lab, SPARE)
     spare.start(SPARE)
@@ -121,7 +119,6 @@ def test_last_host_leaves_only_by_force_and_without_a_trace(spare: Cluster) -> N
     assert traces(spare.lab, SPARE) == before
 
 
-@pytest.mark.tier(4)
 def test_host_that_left_can_join_again(spare: Cluster) -> None:
     for _ in range(2):
         token = spare.node("h1", "token", "create", "--env", "test", "-q").strip()

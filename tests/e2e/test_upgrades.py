@@ -8,6 +8,8 @@ import pytest
 from scripts.demolib.cluster import Cluster, Json, eventually
 from tests.e2e.day import MEMBERS, Day, deploy
 
+pytestmark = pytest.mark.tier(4)
+
 SERVICE, BOXES = "shop/web", ("shop_web_1", "shop_web_2")
 QUICK = ("--interval", "0.1", "--steady", "0")
 
@@ -64,7 +66,6 @@ def test_upgraded_service_goes_back_to_the_same_containers_or_keeps_the_new_ones
     assert not ids & {each.split()[0] for each in before.values()}, "the old containers are removed"
 
 
-@pytest.mark.tier(4)
 def test_upgrade_and_rollback_end_the_same_when_the_leader_and_a_host_die_half_way(shop: Cluster) -> None:
     def service() -> Json:
         return next(row for row in shop.rows("h1", "services") if row["name"] == "web")
@@ -87,7 +88,6 @@ def test_upgrade_and_rollback_end_the_same_when_the_leader_and_a_host_die_half_w
     eventually(lambda: service()["state"] == "active" and running(shop) == before, "the same containers run again")
 
 
-@pytest.mark.tier(4)
 def test_service_is_replaced_by_another_one(shop: Cluster) -> None:
     shop.node("h1", "service", "create", f"{SERVICE}-v2", "nginx:1.9-alpine", "--scale", "0")
     shop.node("h1", "service", "replace", SERVICE, f"{SERVICE}-v2", *QUICK)
@@ -113,7 +113,6 @@ services:
 """
 
 
-@pytest.mark.tier(4)
 def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_forward(day: Day) -> None:
     cluster = day.cluster
 
@@ -145,7 +144,6 @@ def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_for
         cluster.node("h1", "stack", "rm", "shop", "--yes")
 
 
-@pytest.mark.tier(4)
 def test_primary_runs_on_while_only_its_sidekick_is_upgraded(shop: Cluster) -> None:
     old, new = {"imageUuid": "docker:nginx:1.8-alpine"}, {"imageUuid": "docker:nginx:1.9-alpine"}
     side = {"name": "side", "imageUuid": "docker:redis:alpine", "dataVolumesFromLaunchConfigs": ["pair"]}

@@ -7,6 +7,8 @@ import pytest
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import Day
 
+pytestmark = pytest.mark.tier(4)
+
 BOX = "ledger_db_1"
 WRITER = (
     "trap 'cp /rows/all /data/last; exit' TERM; touch /rows/all;"

@@ -209,6 +209,7 @@ def test_cluster_that_slept_past_its_certificates_returns_but_no_impostor_or_rem
     assert "cluster rotate ca`" not in on(first, "status").out
 
 
+@pytest.mark.tier(4)
 def test_host_with_an_ended_certificate_waits_for_a_yes(light: LightCluster) -> None:
     first, second = light.found(), light.join()
     for node in (second, first):

@@ -61,6 +61,7 @@ def launch_of(node: Typed, stack: str) -> Any:
     return printed(node("service", "inspect", f"{stack}/web"))["launchConfig"]
 
 
+@pytest.mark.tier(4)
 def test_application_is_launched_upgraded_and_rolled_back(
     cluster: LightCluster, node: Typed, repository: GitRepository
 ) -> None:

@@ -3,9 +3,13 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 from tests.fakes.catalogs import PASSWORD, USER, GitRepository, template_files
 from tests.light.test_backups import do
+
+pytestmark = pytest.mark.tier(4)
 
 SOURCES = "/v1/catalogsources"
 

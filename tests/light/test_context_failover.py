@@ -2,8 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from scripts.lightlib.cluster import LightCluster, Ran, run_node
 from tests.light.conftest import says
+
+pytestmark = pytest.mark.tier(4)
 
 PASSWORD = "correct horse"
 

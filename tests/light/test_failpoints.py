@@ -102,6 +102,7 @@ def test_node_that_dies_at_a_site_comes_back_and_nothing_acknowledged_is_lost(
     check_nothing_is_lost(three.nodes, {name for name, _, _ in writer.acknowledged})
 
 
+@pytest.mark.tier(4)
 def test_node_that_dies_while_it_installs_a_snapshot_comes_back(three: LightCluster) -> None:
     (*others, victim) = three.nodes
     three.kill(victim)

@@ -13,6 +13,8 @@ import pytest
 
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 
+pytestmark = pytest.mark.tier(4)
+
 STACKS = "/v1/projects/1a5/environments"
 STRINGS = 10_000
 MAX_GROWTH_KB = 20_000
@@ -62,7 +64,6 @@ def random_bytes(rng: random.Random) -> bytes:
     return rng.choice(starts) + rng.randbytes(rng.choice((1, 8, 64, 512, 1400)))
 
 
-@pytest.mark.tier(4)
 def test_random_strings_at_the_peer_port_harm_nothing(node: LightNode, rng: random.Random) -> None:
     with unimpressed(node):
         for _ in range(STRINGS // 100):

@@ -5,8 +5,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from node.cli.root import ENTRIES, HOST_ONLY
 from scripts.lightlib.cluster import LightCluster
+
+pytestmark = pytest.mark.tier(4)
 
 WITHOUT_UNIX = """
 import os, signal, socket, sys

@@ -108,6 +108,7 @@ def test_second_of_two_hosts_goes_on_and_the_data_of_the_first_is_not_given_up(l
     assert "Traceback" not in "".join(log.read_text() for log in second.logs)
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("site", variants(["store.after-flush"], ["store.before-flush", "snapshot.mid-save"]))
 def test_recovery_that_is_killed_has_happened_or_can_be_run_again(light: LightCluster, site: str) -> None:
     first, second = light.found(), light.join()

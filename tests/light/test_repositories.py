@@ -12,6 +12,7 @@ from scripts.lightlib.cluster import LightCluster, LightNode, run_node
 from tests.light.conftest import says
 
 
+@pytest.mark.tier(4)
 def test_a_repository_is_tried_before_it_replaces_another(light: LightCluster, tmp_path: Path) -> None:
     first, folder = light.found(), str(tmp_path / "backups")
     other = first.ask("POST", "/v1/projects", {"name": "other"}).body["id"]

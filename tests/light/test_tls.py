@@ -128,6 +128,7 @@ def network(folder: Path) -> Iterator[list[str]]:
             holder.kill()
 
 
+@pytest.mark.tier(4)
 def test_plain_http_from_elsewhere_is_refused_where_only_tls_is_taken(light: LightCluster, tmp_path: Path) -> None:
     with network(tmp_path) as inside:
         node = light.host()

@@ -365,6 +365,7 @@ async def test_options_that_do_not_go_with_all_others_arrive(engine: DockerEngin
         assert [each.stop_timeout for each in await engine.list_containers()] == [300]
 
 
+@pytest.mark.tier(4)
 async def test_long_stop_sends_the_stop_signal_and_a_kill_ends_it(engine: DockerEngine, lab: Lab) -> None:
     deaf = ("sh", "-c", "trap 'echo heard' USR1; echo ready; while :; do sleep 0.1; done")
 
@@ -676,6 +677,7 @@ async def test_container_that_has_ended_reports_what_another_writes_to_its_volum
     await engine.remove_volume(written["/data"])
 
 
+@pytest.mark.tier(4)
 async def test_port_that_docker_leaks_in_a_power_loss_is_explained_and_the_advice_frees_it() -> None:
     with one_host("leak") as lab:
         leaking = docker(lab, "create", "--publish", "443:443", "busybox", "sleep", "1000").strip()

@@ -42,6 +42,7 @@ def push(lab: Lab, name: str, *, stays: bool = False) -> str:
     return image
 
 
+@pytest.mark.tier(4)
 async def test_only_images_that_a_pull_has_brought_and_no_one_uses_are_removed(lab: Lab) -> None:
     own, tagged, used, spare = push(lab, "own", stays=True), push(lab, "tagged"), push(lab, "used"), push(lab, "spare")
     ids = {}

@@ -118,6 +118,7 @@ def test_time_may_go_back_only_through_an_entry_that_resets_it(
     assert may_go_back(0, [each * 60_000 for each in minutes], after * 60_000) == is_allowed
 
 
+@pytest.mark.tier(4)
 def test_cluster_with_relays_stays_safe_and_settles() -> None:
     story = Story(Scenario(2, "rough", (5, 5), 0.15))
     with quiet("corral", "trio"):
@@ -231,6 +232,7 @@ def test_scene_goes_the_same_way_from_the_same_seed(scene: str) -> None:
     assert played(short(1, scene=scene)).trace == play(short(1, scene=scene)).trace
 
 
+@pytest.mark.tier(4)
 def test_cluster_lives_the_same_life_from_the_same_seed() -> None:
     first, second = played(short(1, "hell")), play(short(1, "hell"))
     assert first.trace == second.trace

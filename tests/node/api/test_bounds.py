@@ -186,6 +186,7 @@ def largest_row(state: State) -> int:
     return max(count_entries(msgspec.to_builtins(row)) for table in tables for row in table.values())
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("type_", TYPES)
 async def test_no_two_lists_or_maps_make_a_row_larger_than_its_bound(subjects: dict[str, Subject], type_: str) -> None:
     subject = subjects[type_]

@@ -19,6 +19,7 @@ def document() -> Any:
     return msgspec.json.decode(msgspec.json.encode(build_document()))
 
 
+@pytest.mark.tier(4)
 @pytest.mark.tier(2)  # It takes seconds.
 def test_validator_accepts_the_document(document: Any) -> None:
     from openapi_spec_validator import OpenAPIV31SpecValidator

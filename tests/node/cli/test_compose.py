@@ -90,6 +90,7 @@ def test_up_starts_services_in_the_order_of_their_links_and_a_second_changes_not
     assert services(served) == before
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(
     ("text", "changes"),
     [

@@ -146,6 +146,7 @@ def in_memory() -> Iterator[str]:
         yield folder
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize(
     ("write", "first", "second", "in_place"),
     [

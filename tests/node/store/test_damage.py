@@ -102,6 +102,7 @@ def flipped(files: Files, rng: random.Random, end: str) -> tuple[Files, int]:
     return {**files, end: bytes(content)}, at
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("how", ["stopped", "killed", "killed after a checkpoint"])
 def test_any_flipped_bit_is_named_or_changes_nothing(how: str, folder: Path) -> None:
     store = LogStore(folder / "made.db")

@@ -93,7 +93,7 @@ async def run_pip(folder: Path, server: FileServer, *options: str) -> "subproces
     return await trio.to_thread.run_sync(partial(run, capture_output=True, text=True))
 
 
-@pytest.mark.tier(2)
+@pytest.mark.tier(4)
 async def test_pip_takes_only_the_pinned_package_from_a_server_with_the_clusters_certificate(tmp_path: Path) -> None:
     with serve_files(server_context(tmp_path)) as server:
         server.files[NAME] = make_wheel() + b"altered"

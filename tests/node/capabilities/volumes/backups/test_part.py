@@ -564,6 +564,7 @@ async def test_the_agent_is_kept_from_a_container_that_inherits_held_data(site: 
         assert {row.uuid for row in state.containers.values() if row.service_id == 2} <= set(quiescer.held())
 
 
+@pytest.mark.tier(4)
 async def test_retention_of_one_schedule_leaves_the_backups_of_another_whole(site: Site) -> None:
     state = with_service(site.replica.state, "server", scale=1, **writing("data", "wal", **HOURLY))
     state = with_service(state, "archiver", scale=1, **writing("wal", labels={"corral.backup": "2h"}))
@@ -578,6 +579,7 @@ async def test_retention_of_one_schedule_leaves_the_backups_of_another_whole(sit
     assert whole[0].backup == whole[1].backup
 
 
+@pytest.mark.tier(4)
 @pytest.mark.parametrize("arrival", ["before the request", "in the queue", "during the copy"])
 async def test_live_backup_does_not_count_if_a_writer_arrives_after_the_request(site: Site, arrival: str) -> None:
     replica, is_good = site.replica, arrival == "before the request"
