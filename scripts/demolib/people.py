@@ -3,7 +3,6 @@
 import json
 import re
 
-from scripts.demolib.cluster import OWN_CA
 from scripts.demolib.stage import FailedError, Stage
 
 ADMIN, PASSWORD = "tonybai", "a first day"
@@ -73,7 +72,8 @@ def hold_people_to_their_roles(stage: Stage) -> None:
     """A read-only member, from a machine outside the cluster."""
     office = "--context office"
     stage.run("h3", f"node ctx add office --url {stage.world.url('h1')}")
-    stage.run("h3", f"echo 'pw of carol' | node login carol --password-stdin {office} {OWN_CA}")
+    digest = stage.run("h1", "node status | grep -om1 'sha256:[0-9a-f]*'").strip()
+    stage.run("h3", f"echo 'pw of carol' | node login carol --password-stdin {office} --ca {digest}")
     stage.expect("carol sees dev, and nothing else", stage.run("h3", f"node env ls -q {office}").split() == ["1a5"])
     stage.run("h3", f"node stack create mine {office}", code=1)
     stage.expect("and changes nothing there", stage.run("h3", f"node stack ls -q {office}") == "")
