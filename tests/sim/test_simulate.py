@@ -6,6 +6,7 @@ CORRAL_SIM_SEEDS=0-300 runs those seeds instead of the usual ones; scripts/simul
 import os
 import sys
 from collections.abc import Iterable
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from random import Random
@@ -47,6 +48,8 @@ from tests.sim.scenes import SCENES, Outcome, play, quiet
 from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
 from tests.sim.state_wishes import ELSEWHERE
+from tests.sim.test_clocks import set_back_two_hours
+from tests.sim.test_read_only import QuietStory
 from tests.sim.workers import Crew
 from tests.tiers import seeds, variants
 
@@ -63,6 +66,12 @@ COMMANDS = frozenset(get_args(SingleCommand)) - {InitCluster}
 @cache
 def observed(scenario: Scenario) -> tuple[Outcome, set[type]]:
     """Play a scenario once for all tests; also return the types of commands that were accepted and wrote something."""
+    with effective_commands() as effective:
+        return play(scenario), effective
+
+
+@contextmanager
+def effective_commands():
     effective = set[type]()
 
     def apply_and_note(txn: Txn, command: SingleCommand) -> Result:
@@ -73,7 +82,7 @@ def observed(scenario: Scenario) -> tuple[Outcome, set[type]]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sys.modules["node.state.apply"], "_apply_single", apply_and_note)
-        return play(scenario), effective
+        yield effective
 
 
 def played(scenario: Scenario) -> Outcome:
@@ -151,7 +160,9 @@ def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
     elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
     elsewhere |= {MarkUnconfirmedCopies, RecordFoundCopies, FinishDataSearch}
-    here = COMMANDS - elsewhere - {RewindTimers}  # Only in test_clocks.py does the time of the log go back.
+    with effective_commands() as after_clock_change:  # In no random scene does the time of the log go back reliably.
+        QuietStory(0, set_back_two_hours).run()
+    here = COMMANDS - elsewhere - (after_clock_change & {RewindTimers})
     missing = without_effect(here, (short(seed, scene="state") for seed in (*RARE_SEEDS, *range(200))))
     assert not missing, "see FIELDS and OFTEN in tests/sim/state_wishes.py"
     scenes = ("subsystems", "services", "entry", "self-upgrade", "moves", "releases", "schedules")
