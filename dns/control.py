@@ -87,7 +87,7 @@ class ControlClient:
         self._published: Zone | None = None
 
     @classmethod
-    async def connect(cls, path: Path) -> "ControlClient":
+    async def connect(cls, path: Path) -> ControlClient:
         """Connect to the server's control socket at `path`; raise ControlError if nothing listens there."""
         sock = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
         try:
@@ -101,7 +101,7 @@ class ControlClient:
         """Close the connection; the server keeps running."""
         await self._stream.aclose()
 
-    async def __aenter__(self) -> "ControlClient":
+    async def __aenter__(self) -> ControlClient:
         return self
 
     async def __aexit__(self, *failure: object) -> None:

@@ -7,7 +7,7 @@ only reads buckets that differ.  So a small change of a large map is quick to ma
 
 from collections.abc import Iterator, Mapping
 from itertools import chain
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 BUCKETS = 4096
 
@@ -50,7 +50,7 @@ class FrozenMap(Mapping[str, V]):
     def __repr__(self) -> str:
         return f"FrozenMap({dict(self)!r})"
 
-    def mutate(self) -> "Mutation[V]":
+    def mutate(self) -> Mutation[V]:
         """Return a builder for a changed copy."""
         return Mutation(self, self._buckets, self._size)
 
@@ -58,7 +58,7 @@ class FrozenMap(Mapping[str, V]):
         """Return all buckets that are not empty; they must not be written to."""
         return list(filter(None, self._buckets))
 
-    def changes_since(self, older: "FrozenMap[V]") -> Iterator[tuple[dict[str, V], list[str]]]:
+    def changes_since(self, older: FrozenMap[V]) -> Iterator[tuple[dict[str, V], list[str]]]:
         """Yield (added or changed entries, removed keys) for each bucket that is not shared with `older`."""
         for before, after in zip(older._buckets, self._buckets, strict=True):
             if before is not after:
@@ -67,7 +67,7 @@ class FrozenMap(Mapping[str, V]):
                 yield changed, [key for key in before if key not in after]
 
 
-class Mutation(Generic[V]):
+class Mutation[V]:
     """Builds a changed copy; the original stays as it is."""
 
     __slots__ = ("_before", "_buckets", "_old", "_size")

@@ -176,7 +176,7 @@ class Listeners:
             async with trio.SocketStream(accepted) as stream:
                 while await self._serve_message(stream, client):
                     pass
-        except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+        except OSError, trio.BrokenResourceError, trio.TooSlowError:
             self._responder.counts["dropped"] += 1
         finally:
             self._streams[client] -= 1

@@ -77,7 +77,7 @@ class Upstreams:
         self._servers = tuple(servers[:MAX_SERVERS])
         self._demoted_until = {server: at for server, at in self._demoted_until.items() if server in servers}
 
-    def with_servers(self, texts: Iterable[str]) -> "Upstreams":
+    def with_servers(self, texts: Iterable[str]) -> Upstreams:
         """Return a separate instance with these resolvers, for clients that have configured their own."""
         others = Upstreams(self._own, self._rng)
         others.use_servers(texts)
@@ -145,7 +145,7 @@ async def _query_tcp(server: Address, sent: bytes) -> bytes | None:
             await stream.send_all(len(sent).to_bytes(2, "big") + sent)
             length = int.from_bytes(await _receive_exactly(stream, 2), "big")
             received = await _receive_exactly(stream, length) if length >= HEADER_BYTES else b""
-        except (OSError, trio.BrokenResourceError):
+        except OSError, trio.BrokenResourceError:
             return None
     return received if foreign.is_answer_to(sent, received) else None
 

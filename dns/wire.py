@@ -150,7 +150,7 @@ def parse_query(message: bytes) -> Query | Rejected:
         name = b".".join(label.replace(b".", b"\\.") for label in qname.label).lower().decode("latin-1")
         query = Query(header.id, header.bitmap, section, qname, name, question.qtype, question.qclass, PLAIN_BYTES)
         return _with_edns(query, buffer.read_record()) if header.ar else query
-    except (MalformedError, DNSError, dnslib.BufferError):
+    except MalformedError, DNSError, dnslib.BufferError:
         return Rejected(FORMERR)
 
 

@@ -66,7 +66,6 @@ def main(arguments: Sequence[str] | None = None) -> None:
     reduce_footprint()
     set_up(chosen.log_format, level=chosen.log_level.upper())
     folder = DataFolder(chosen.data_dir)
-    why: str | None = None
     try:
         _check_dns_package()
         welcome = _read_welcome(chosen.welcome_fd)
@@ -86,9 +85,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
         watchdog = Watchdog()
         upgrader = trio.run(run_node, identity, folder, options, welcome, watchdog, instruments=[watchdog])
     except* Exception as errors:
-        why = describe_fatal_errors(errors)
-    if why is not None:  # Raised inside `except*`, Python 3.11.2 (Debian 12) would wrap it in a group with a traceback.
-        raise SystemExit(why)
+        raise SystemExit(describe_fatal_errors(errors)) from None
     if upgrader.has_passed:
         raise SystemExit(PASSED)
     if upgrader.trial is not None:

@@ -8,7 +8,7 @@ Steps = Generator[None, None, T]
 """A generator that yields wherever other tasks may run, and returns a T. It must not read data that they can change."""
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Run a `Steps` generator to completion and return its result."""
     while True:
         try:

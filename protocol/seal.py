@@ -181,7 +181,7 @@ def open_sealed(private_key: bytes, blob: bytes, *, context: bytes = b"") -> byt
     try:
         key = _box_key(private, ephemeral, ephemeral, private.public_key().public_bytes_raw())
         return ChaCha20Poly1305(key).decrypt(nonce, body, header + context)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise AuthenticityError("this box was not sealed to this host's key, or not for this purpose") from None
 
 

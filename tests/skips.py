@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Generator
-from typing import TypeVar
 
 import pytest
 
@@ -20,8 +19,6 @@ ALLOWED = (
 NEEDS_ROOT = "needs root"
 """How the reason begins of a test that only other users may skip."""
 
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
-
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
@@ -35,7 +32,7 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
     return _judged((yield))
 
 
-def _judged(report: Report) -> Report:
+def _judged[Report: (pytest.TestReport, pytest.CollectReport)](report: Report) -> Report:
     if report.skipped and isinstance(report.longrepr, tuple):
         reason = report.longrepr[2].removeprefix("Skipped: ")
         if not reason.startswith(ALLOWED) and not (reason.startswith(NEEDS_ROOT) and os.geteuid() != 0):

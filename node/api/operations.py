@@ -164,7 +164,7 @@ class NodeOperations:
             except RefusedError:
                 self.wants_to_leave = False
                 raise
-            except (Unavailable, ApiError):
+            except Unavailable, ApiError:
                 if not force:
                     self.wants_to_leave = False
                     raise

@@ -204,7 +204,7 @@ class Api:
         page = explorer.Page(urls_of(request, Scope()).base, url, body, find, warning)
         return explorer.render_page(page, response.status, response.headers)
 
-    async def _handle_v1(self, request: Request, exchange: "_Exchange") -> Response:
+    async def _handle_v1(self, request: Request, exchange: _Exchange) -> Response:
         urls, headers = urls_of(request, Scope()), exchange.headers
         headers["X-API-Schemas"] = f"{urls.base}/v1/schemas"
         if (cookie := browser.new_csrf_cookie(request, urls, self._node.rng)) is not None:

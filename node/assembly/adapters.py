@@ -108,7 +108,7 @@ class Adapters:
     peer_listeners: list[trio.SocketListener]
     open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
     engine: StreamingEngine
-    overlay: "Overlay | None" = None
+    overlay: Overlay | None = None
     forwarder: Forwarder | None = None
     """Forwards the virtual IPs of services to their containers."""
     find_address: Callable[[Identity], str | None] = lambda identity: identity.address

@@ -285,7 +285,7 @@ def _parse_basic(scheme: str, token: str) -> tuple[str, str] | None:
         return None
     try:
         text = base64.b64decode(token.strip(), validate=True).decode()
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
     access, colon, secret = text.partition(":")
     return (access, secret) if colon else None

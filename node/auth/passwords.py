@@ -97,7 +97,7 @@ class Passwords:
 
 
 @cache
-def _hasher() -> "PasswordHasher":
+def _hasher() -> PasswordHasher:
     from argon2 import PasswordHasher  # Imported on the first login: most nodes never have one.
 
     return PasswordHasher(time_cost=TIME_COST, memory_cost=MEMORY_KIB, parallelism=PARALLELISM)
@@ -108,6 +108,6 @@ def _verify(stored: str, password: str) -> Verdict:
 
     try:
         _hasher().verify(stored, password)
-    except (Argon2Error, InvalidHashError):
+    except Argon2Error, InvalidHashError:
         return Verdict(False)
     return Verdict(True, is_old=_hasher().check_needs_rehash(stored))

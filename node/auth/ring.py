@@ -83,7 +83,7 @@ class Ring:
             return Keyring(self.previous, (self.newest,))
         return Keyring(self.newest, (self.previous,) if step == "use" else ())
 
-    def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool) -> "Ring":
+    def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool) -> Ring:
         """Return the ring with a new gossip key; `rng` must be a SystemRandom.
 
         With `ends_sessions`, all earlier signing keys are dropped, which logs everybody out.
@@ -119,7 +119,7 @@ def open_ring(owner: RingOwner, rotation: KeyRotation | None) -> Ring | None:
         opened = open_stored((derive_key(key, SEALING),), rotation.box, context=_CONTEXT)
         ring = msgspec.msgpack.decode(opened, type=Ring)
         ring.gossip("use")  # Checks the keys.
-    except (AuthenticityError, msgspec.MsgspecError, ValueError):
+    except AuthenticityError, msgspec.MsgspecError, ValueError:
         return None
     return ring
 

@@ -42,7 +42,7 @@ class Session(msgspec.Struct, frozen=True):
     """Expiry time, in milliseconds since the epoch."""
 
 
-def as_jwk(key: bytes) -> "jwt.PyJWK":
+def as_jwk(key: bytes) -> jwt.PyJWK:
     """Return a signing key as the symmetric JSON Web Key (RFC 7518, section 6.4) with which PyJWT signs and verifies.
 
     The JWK is bound to HS256. PyJWT deprecates keys that are passed as plain bytes.
@@ -93,7 +93,7 @@ def read_session(keys: Sequence[bytes], token: str, *, cluster_id: str, now_ms: 
             )
         except jwt.InvalidSignatureError:
             continue
-        except (jwt.PyJWTError, ValueError):
+        except jwt.PyJWTError, ValueError:
             return None
         return _session_of(claims, now_ms)
     return None

@@ -13,14 +13,10 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from hashlib import blake2b
 from ipaddress import IPv6Address, ip_address
-from typing import TypeVar
 
 import msgspec
 
 from node.model.timing import backoff
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 MAX_KEYS = 10_000
 """Size of the LRU tables of addresses, and of accounts with known clients.
@@ -81,7 +77,7 @@ class _Failures:
             return 0.0
         return max(0.0, self.latest + rule.pause(self.count) - now)
 
-    def more(self, now: float) -> "_Failures":
+    def more(self, now: float) -> _Failures:
         return _Failures(1 if now - self.latest >= FORGET_AFTER else self.count + 1, now)
 
 
@@ -215,7 +211,7 @@ class Throttle:
         return self._queues.setdefault(int.from_bytes(digest) % QUEUES, _LoginQueue())
 
 
-def _put_lru(table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
+def _put_lru[K, V](table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
     table[key] = value
     table.move_to_end(key)
     while len(table) > most:

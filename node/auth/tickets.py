@@ -41,7 +41,7 @@ def read(keys: SigningKeys, token: str, now: int) -> Mapping[str, Any] | None:
                 audience=AUDIENCE,
                 options={"verify_exp": False, "verify_iat": False, "verify_nbf": False, "require": ["exp", "aud"]},
             )
-        except (jwt.PyJWTError, ValueError, TypeError, RecursionError):
+        except jwt.PyJWTError, ValueError, TypeError, RecursionError:
             continue
         expires = claims["exp"]
         is_good = isinstance(expires, int) and not isinstance(expires, bool) and now < expires * 1000

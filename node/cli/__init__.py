@@ -48,7 +48,7 @@ def _yield_to_node_js() -> None:
                 os.execv(other, [other, *sys.argv[1:]])
 
 
-def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:
+def _repeat_lost_interrupt(lost: sys.UnraisableHookArgs) -> None:
     """Resend a KeyboardInterrupt that Python dropped because it was raised in a finalizer; each import runs one."""
     if not isinstance(lost.exc_value, KeyboardInterrupt):
         sys.__unraisablehook__(lost)

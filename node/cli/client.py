@@ -250,7 +250,7 @@ def _render_stale(since: str, now: datetime) -> str:
     try:
         at = datetime.fromisoformat(since)
         shown = render_moment(at.timestamp(), now.timestamp())
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return "there is no leader"
     return f"no leader since {shown}"
 
@@ -260,7 +260,7 @@ def _parse(response: httpx.Response, target: Target) -> Json:
         return {}
     try:
         found = response.json()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     if not isinstance(found, dict) or "type" not in found:
         why = f"the answer (status {response.status_code}) does not come from the v1 API"
@@ -380,7 +380,7 @@ def _retry_after(response: httpx.Response) -> float | None:
 def _error_body(response: httpx.Response) -> Json:
     try:
         return dict(response.json())
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return {}
 
 
@@ -413,7 +413,7 @@ def fetch_authority(base: str) -> str:
     """Return the PEM certificate that the node at `base` names as its CA. Nothing has verified it yet."""
     try:
         return str(json.loads(fetch_join_info(base))["ca"])
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         raise CliError(
             f"what answers at {base} is not a Corral node", "the answer has no CA certificate", _NOT_OURS
         ) from None

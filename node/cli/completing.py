@@ -25,15 +25,15 @@ def complete_names(*nouns: str) -> Complete:
     return _complete(lambda session: (name for noun in nouns for name in _names(session, noun)))
 
 
-def complete_stacks(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+def complete_stacks(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Complete the `STACK/` part of a new service's name."""
     return _complete(lambda session: (f"{name}/" for name in _names(session, "stack")))(ctx, param, incomplete)
 
 
-def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Complete a `STACK/SERVICE=SCALE` argument, such as `web/nginx=2`, with each service's current scale."""
 
-    def scales(session: "ApiSession") -> Iterator[str]:
+    def scales(session: ApiSession) -> Iterator[str]:
         for each in session.candidates("service"):
             if each.row.get("scale") is not None:
                 yield f"{each.names[0]}={each.row['scale']}"
@@ -41,7 +41,7 @@ def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str)
     return _complete(scales)(ctx, param, incomplete)
 
 
-def _names(session: "ApiSession", noun: str) -> Sequence[str]:
+def _names(session: ApiSession, noun: str) -> Sequence[str]:
     match noun:
         case "context":
             return [each.name for each in session.saved.contexts]
@@ -57,8 +57,8 @@ def _names(session: "ApiSession", noun: str) -> Sequence[str]:
             return [each.names[0] for each in session.candidates(noun)]
 
 
-def _complete(find: "Callable[[ApiSession], Any]") -> Complete:
-    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+def _complete(find: Callable[[ApiSession], Any]) -> Complete:
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         from click.shell_completion import CompletionItem
 
         from node.cli.session import ApiSession

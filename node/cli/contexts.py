@@ -41,7 +41,7 @@ class SavedContexts:
     local_environment: str | None = None
     """The default environment when no context is chosen and the CLI uses the local daemon's Unix socket."""
 
-    def put(self, context: Context) -> "SavedContexts":
+    def put(self, context: Context) -> SavedContexts:
         """Return a copy with `context` added, replacing any of the same name."""
         others = tuple(each for each in self.contexts if each.name != context.name)
         return replace(self, contexts=(*others, context))
@@ -62,7 +62,7 @@ def load(path: Path) -> SavedContexts:
         with path.open("rb") as file:
             mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
             content = file.read()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return SavedContexts()
     if mode & 0o077 and not is_windows():  # There the profile folder protects it, and modes mean nothing.
         raise CliError(

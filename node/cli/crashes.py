@@ -185,7 +185,7 @@ def last_lines(session: ApiSession, row: Json) -> tuple[str, ...]:
         while True:
             text = str(socket.receive(timeout=max(0.0, give_up_at - time.monotonic())))
             lines.append(clean(text.split(" ", 2)[-1]))
-    except (SocketEnded, TimeoutError):
+    except SocketEnded, TimeoutError:
         return tuple(lines[-LAST_LINES:])
     finally:
         socket.close()

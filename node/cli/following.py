@@ -7,14 +7,11 @@ display, --no-wait, --wait-timeout and Ctrl-C.  It never cancels the change that
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from node.cli.errors import CliError, ContactLost, Interrupted, NotConverged
 from node.cli.progress import Transfer, display_for
 from node.cli.session import ApiSession
 from node.cli.settings import WAIT_TIMEOUT
-
-T = TypeVar("T")
 
 POLL_SECONDS = 0.15
 """Seconds between two polls at first, and for as long as the change makes progress."""
@@ -26,7 +23,7 @@ PROGRESS_DELAY = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class PollResult(Generic[T]):
+class PollResult[T]:
     """The result of one poll."""
 
     value: T
@@ -44,7 +41,7 @@ class PollResult(Generic[T]):
     """Least number of seconds until the next poll."""
 
 
-def follow(
+def follow[T](
     session: ApiSession,
     poll: Callable[[], PollResult[T]],
     subject: str,

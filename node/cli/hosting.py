@@ -216,7 +216,7 @@ def host_name(wanted: str | None) -> str:
         raise click.UsageError(str(error)) from None
 
 
-def load_identity(daemon_settings: DaemonSettings) -> "Identity | None":
+def load_identity(daemon_settings: DaemonSettings) -> Identity | None:
     """Return this host's identity; None on a new host."""
     from node.store.files import CorruptFileError
     from node.store.identity import DataFolder
@@ -235,7 +235,7 @@ def load_identity(daemon_settings: DaemonSettings) -> "Identity | None":
 
 
 @contextmanager
-def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]":
+def locked_data_folder(daemon_settings: DaemonSettings) -> Iterator[DataFolder]:
     """Create and lock the data folder for the block. A new folder is removed again if it gets no identity.
 
     Enter the block before contacting a cluster: a host that is admitted and then cannot save its identity would remain
@@ -254,7 +254,7 @@ def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]
         folder.release()
 
 
-def _discard_new_folder(folder: "DataFolder") -> None:
+def _discard_new_folder(folder: DataFolder) -> None:
     """Remove a folder that is still unused, unless another process has locked it."""
     from node.store.identity import FolderInUseError
 
@@ -263,7 +263,7 @@ def _discard_new_folder(folder: "DataFolder") -> None:
         folder.discard_if_fresh()
 
 
-def _lock(folder: "DataFolder", daemon_settings: DaemonSettings) -> None:
+def _lock(folder: DataFolder, daemon_settings: DaemonSettings) -> None:
     from node.store.identity import FolderInUseError
 
     try:
@@ -278,7 +278,7 @@ def _lock(folder: "DataFolder", daemon_settings: DaemonSettings) -> None:
         ) from None
 
 
-def choose_address(wanted: str | None, overlay_network: str) -> "AdvertiseAddress":
+def choose_address(wanted: str | None, overlay_network: str) -> AdvertiseAddress:
     """Return the address to advertise to other hosts, given the value of --advertise in `wanted`.
 
     With None, a local address outside the CIDR `overlay_network` is chosen. Raises CliError if the choice is ambiguous,
@@ -304,7 +304,7 @@ def own_addresses() -> tuple[str, ...]:
     return tuple(address for interface in local_interfaces() for address in interface.addresses)
 
 
-async def detect_leftovers(daemon_settings: DaemonSettings) -> "Leftovers | None":
+async def detect_leftovers(daemon_settings: DaemonSettings) -> Leftovers | None:
     """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
     if not daemon_settings.has_overlay:
         return None
@@ -317,7 +317,7 @@ async def detect_leftovers(daemon_settings: DaemonSettings) -> "Leftovers | None
         raise CliError("this host cannot be searched for an earlier node", str(error), try_) from None
 
 
-async def clear_leftovers(leftovers: "Leftovers") -> None:
+async def clear_leftovers(leftovers: Leftovers) -> None:
     """Remove what a former membership left, and say so."""
     from node.cli.joining.leftovers import LeftoversError
 
@@ -328,7 +328,7 @@ async def clear_leftovers(leftovers: "Leftovers") -> None:
     print_findings((cleared,) if cleared else ())
 
 
-def find_overlapping_routes(network: str, leftovers: "Leftovers | None" = None) -> tuple[str, ...]:
+def find_overlapping_routes(network: str, leftovers: Leftovers | None = None) -> tuple[str, ...]:
     """Return this host's routes that overlap the CIDR `network`, except those of Corral's tunnels and `leftovers`."""
     from node.network.addresses import find_overlaps, local_routes
     from node.plan.host.overlay_model import TUNNELS
@@ -336,7 +336,7 @@ def find_overlapping_routes(network: str, leftovers: "Leftovers | None" = None) 
     return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
 
 
-async def probe_kernel(daemon_settings: DaemonSettings) -> "KernelFeatures":
+async def probe_kernel(daemon_settings: DaemonSettings) -> KernelFeatures:
     """Detect this host's support for WireGuard, VXLAN, TUN and nftables.
 
     With the in-memory engine, everything counts as supported.
@@ -362,7 +362,7 @@ async def probe_kernel(daemon_settings: DaemonSettings) -> "KernelFeatures":
     )
 
 
-def engine_version_fetcher(daemon_settings: DaemonSettings) -> "Callable[[], Awaitable[EngineVersion]]":
+def engine_version_fetcher(daemon_settings: DaemonSettings) -> Callable[[], Awaitable[EngineVersion]]:
     """Return a function that gets the version of the engine."""
     if daemon_settings.engine == "memory":
         from node.engine.memory import MemoryEngine
@@ -373,7 +373,7 @@ def engine_version_fetcher(daemon_settings: DaemonSettings) -> "Callable[[], Awa
     return DockerEngine("", resolv_dir=daemon_settings.folders.data).version
 
 
-def print_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
+def print_findings(findings: Sequence[Finding], *, file: Any = None) -> None:
     """Print one line for each preflight finding, to `file` or by default to standard error."""
     from node.membership.preflight import render_findings
 

@@ -153,7 +153,7 @@ def read_secret(text: str) -> Json:
         name = fields.pop("source")
         target = posixpath.join("/run/secrets", fields.pop("target", name))
         numbers = {key: int(value, {"uid": 10, "gid": 10, "mode": 8}[key]) for key, value in fields.items()}
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise click.UsageError("--secret takes NAME, or NAME,target=/etc/key,uid=33,gid=33,mode=400") from None
     return {"name": name, "target": target, **numbers}
 

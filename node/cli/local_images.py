@@ -37,7 +37,7 @@ class ImageInventory:
     """The CPU architecture of each host that responded, by host id."""
 
     @classmethod
-    def ask(cls, session: ApiSession) -> "ImageInventory":
+    def ask(cls, session: ApiSession) -> ImageInventory:
         """Fetch the inventory of the session's environment."""
         found = session.client.post(f"{session.scope}/?action=images")
         hosts = {row["id"]: row for row in session.list("host", removed_null="")}

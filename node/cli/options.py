@@ -69,7 +69,7 @@ def _option(*names: str, **more: Any) -> Callable[[F], F]:
     return click.option(*names, expose_value=False, callback=_store, default=None, **more)
 
 
-def all_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
+def all_options[F: Callable[..., Any]](options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
     """Return one decorator for several options; the help lists them in this order."""
 
     def decorate(func: F) -> F:
@@ -80,8 +80,8 @@ def all_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
     return decorate
 
 
-def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], "list[CompletionItem]"]:
-    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], list[CompletionItem]]:
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         from node.cli.completing import complete_names
 
         return complete_names(noun)(ctx, param, incomplete)

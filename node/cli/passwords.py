@@ -41,7 +41,7 @@ def read_code(prompt: str = "Code of your authenticator app, or a recovery code"
     return str(code).strip()
 
 
-def post_with_second_factor(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
+def post_with_second_factor(client: Client, path: str, body: dict[str, str]) -> dict[str, Any]:
     """POST `body`, which contains a password, and return the response.
 
     If the API demands a second factor, ask the user for a code and repeat the request with it.
@@ -56,7 +56,7 @@ def post_with_second_factor(client: "Client", path: str, body: dict[str, str]) -
     return client.post(path, {**body, "secondFactor": read_code()})
 
 
-def post_until_code_accepted(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
+def post_until_code_accepted(client: Client, path: str, body: dict[str, str]) -> dict[str, Any]:
     """Confirm the setup of an authenticator app: ask for its code, POST it with `body`, and return the response.
 
     On a terminal, ask again after a wrong code, so that the user need not set the app up again.

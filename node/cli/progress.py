@@ -86,7 +86,7 @@ class TerminalDisplay:
         return [*wrap_message(line.label, self._width), *captured.get().splitlines()]
 
     @cached_property
-    def _bars(self) -> "Progress":
+    def _bars(self) -> Progress:
         from rich.console import Console
         from rich.progress import BarColumn, DownloadColumn, Progress, TransferSpeedColumn
 

@@ -139,7 +139,7 @@ def _probe_host(host: Host, cluster: Cluster) -> ProbeOutcome:
             return "working"
         is_same = certificate_to_pem(certificate_from_der(cluster.ca)).decode() in join_info["ca"]
         return "leaderless" if is_same else "other CA"
-    except (CliError, ValueError, KeyError, TypeError):
+    except CliError, ValueError, KeyError, TypeError:
         return "silent"
     finally:
         client.close()

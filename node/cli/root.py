@@ -185,7 +185,7 @@ def run_args(args: list[str] | None) -> int:
     """Run the command and return the exit code."""
     try:
         code = cli.main(args=args, standalone_mode=False, prog_name=program())
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         return _say_interrupted()
     except click.ClickException as error:
         with contextlib.suppress(BrokenPipeError):

@@ -12,7 +12,7 @@ import shutil
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate
 
 import click
 
@@ -36,8 +36,6 @@ from node.cli.settings import Settings, settings
 if TYPE_CHECKING:
     from node.cli.client import Client
 
-P = ParamSpec("P")
-T = TypeVar("T")
 Json = dict[str, Any]
 
 PLURALS = {
@@ -144,7 +142,7 @@ class ApiSession:
         return found
 
     @cached_property
-    def client(self) -> "Client":
+    def client(self) -> Client:
         """The connection to the API. If a context's host is down, this also changes `target` to another one."""
         from node.cli.client import Client
         from node.cli.known_hosts import connect_to_any
@@ -277,7 +275,7 @@ class ApiSession:
             raise CliError("nothing was done")
 
 
-def pass_session(func: Callable[Concatenate[ApiSession, P], T]) -> Callable[P, T]:
+def pass_session[**P, T](func: Callable[Concatenate[ApiSession, P], T]) -> Callable[P, T]:
     """Decorate a command so that it gets a new ApiSession as its first argument, which is closed afterwards."""
 
     @functools.wraps(func)

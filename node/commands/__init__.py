@@ -58,7 +58,7 @@ else:
 class Batch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag=True):
     """Several commands in one log entry. Each is applied or refused on its own. Batches do not nest."""
 
-    commands: "tuple[SingleCommand, ...]"
+    commands: tuple[SingleCommand, ...]
     plan: int | None = None
     """A compare-and-swap number if the leader's planner (its reconciler) made this batch; otherwise None.
 

@@ -1,6 +1,6 @@
 """The base class of commands, which are the changes of the cluster state that the Raft log records."""
 
-import sys
+import annotationlib
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
@@ -25,12 +25,9 @@ class CommandType(msgspec.StructMeta):
 
 
 def _annotations_in(namespace: dict[str, Any]) -> dict[str, Any]:
-    """Return the annotations of a class body; since Python 3.14 it has a function that computes them (PEP 649)."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        if annotate := annotationlib.get_annotate_from_class_namespace(namespace):
-            return annotationlib.call_annotate_function(annotate, annotationlib.Format.VALUE)
+    """Return the annotations of a class body, which has a function that computes them (PEP 649)."""
+    if annotate := annotationlib.get_annotate_from_class_namespace(namespace):
+        return annotationlib.call_annotate_function(annotate, annotationlib.Format.VALUE)
     return dict(namespace.get("__annotations__", {}))
 
 

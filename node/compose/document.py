@@ -90,7 +90,7 @@ class SourceFile:
 class Value:
     """A scalar, list or mapping of a file; None is YAML's null.  Its methods raise ComposeError."""
 
-    content: "str | list[Value] | dict[str, Value] | None"
+    content: str | list[Value] | dict[str, Value] | None
     source: SourceFile
     at: tuple[int, int]
     """Line and column, from 1."""
@@ -157,7 +157,7 @@ class Value:
         if reading.spent > reading.budget:
             raise self.error(f"the files expand to more than {reading.budget} values: use fewer aliases, or split them")
 
-    def holding(self, text: str | None) -> "Value":
+    def holding(self, text: str | None) -> Value:
         """Return a copy of this Value, at the same source position, whose content is the literal `text` (or null)."""
         return replace(self, content=text, is_expanded=True)
 
@@ -182,7 +182,7 @@ class Value:
     def _missing(self, name: str) -> None:
         self.warn(f"variable {name} is not set: using an empty string")
 
-    def items(self) -> "list[Value]":
+    def items(self) -> list[Value]:
         """Return this value as a list. A scalar becomes a single item; null and an empty string give an empty list."""
         if isinstance(self.content, dict):
             raise self.expected("a list")
@@ -192,7 +192,7 @@ class Value:
             return self.content
         return [self] if self.content and self.text() else []
 
-    def entries(self) -> "dict[str, Value]":
+    def entries(self) -> dict[str, Value]:
         """Return the entries of a mapping; null gives an empty dict."""
         if self.content is not None and not isinstance(self.content, dict):
             raise self.expected("a mapping")

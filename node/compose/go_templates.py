@@ -42,8 +42,8 @@ class _Node:
     pipeline: list[list[_Term]] = field(default_factory=list)
     names: list[str] = field(default_factory=list)
     """The variables that it sets, and then `:=` or `=`."""
-    body: list["_Node"] = field(default_factory=list)
-    otherwise: list["_Node"] = field(default_factory=list)
+    body: list[_Node] = field(default_factory=list)
+    otherwise: list[_Node] = field(default_factory=list)
 
 
 def is_go_template(text: str) -> bool:

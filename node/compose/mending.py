@@ -8,20 +8,18 @@ written as a service of its own and listed in a label of its primary service.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from node.compose.document import ComposeError
 from node.compose.entry import ServiceEntry, name_of
 from node.compose.project import SIDEKICKS
-
-T = TypeVar("T")
 
 _ESSENTIAL_PREFIXES = ("image_uuid", "volume_options", "secret", "data_volumes_from", "network_")
 """Prefixes of the fields that are never dropped."""
 _INDIVISIBLE_FIELDS = ("command", "entry_point", "health_cmd")
 
 
-def build_leniently(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
+def build_leniently[T](unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
     """Call `build`, which makes a service from `unit` (its entry, then its sidekicks'), and return the result.
 
     If `build` raises ComposeError for a catalog template, the offending settings are removed from the entries in place,
@@ -44,7 +42,7 @@ def build_leniently(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
     return error
 
 
-def _attempt(build: Callable[[], T]) -> T | ComposeError:
+def _attempt[T](build: Callable[[], T]) -> T | ComposeError:
     try:
         return build()
     except ComposeError as error:

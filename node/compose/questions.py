@@ -42,7 +42,7 @@ _FORMS = {
 class AnswerError(Exception):
     """An answer is missing or does not fit; the text names the question."""
 
-    def __init__(self, question: "Question", message: str) -> None:
+    def __init__(self, question: Question, message: str) -> None:
         label = f" ({question.label[:80]})" if question.label != question.variable else ""
         super().__init__(f"{question.variable[:80]}{label}: {message}")
         self.variable = question.variable

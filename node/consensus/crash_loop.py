@@ -57,7 +57,7 @@ class CrashSuspect:
         """Whether the suspect has caused MAX_CRASHES crashes, so that this release no longer applies it."""
         return self.ends >= MAX_CRASHES
 
-    def overlaps_with(self, other: "CrashSuspect") -> bool:
+    def overlaps_with(self, other: CrashSuspect) -> bool:
         """Return whether a crash while applying `other` also counts against this suspect.
 
         That holds for entry ranges that overlap, and for two snapshots if `other` is not older, since it then includes

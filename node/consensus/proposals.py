@@ -114,7 +114,7 @@ class QueuedProposal:
     command: AnyCommand
     size: int
     """The size of the encoded command in bytes."""
-    settled: Callable[["QueuedProposal"], None]
+    settled: Callable[[QueuedProposal], None]
     """The callback that `settle` calls once the core has accepted or refused the proposal."""
     since: int | None = None
     """How many results the submitter's state had counted before this proposal could be in a log; None if unknown."""

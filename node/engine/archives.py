@@ -14,7 +14,7 @@ _STAT_HEADER = "x-docker-container-path-stat"
 
 
 @asynccontextmanager
-async def open_archive(url: str, container: str, path: str, mode: CopyMode) -> AsyncIterator["DockerArchive"]:
+async def open_archive(url: str, container: str, path: str, mode: CopyMode) -> AsyncIterator[DockerArchive]:
     """Start to stat, read or write `path` in a container; `container` is its URL path in Docker's API."""
     query = urlencode({"path": path, "noOverwriteDirNonDir": "true"})
     headers = {"Transfer-Encoding": "chunked", "Host": "docker"} if mode == "write" else {"Host": "docker"}

@@ -26,7 +26,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
     path: Path
 
     @classmethod
-    def of(cls, root: Path, uuid: str) -> "BalancerFolder":
+    def of(cls, root: Path, uuid: str) -> BalancerFolder:
         """Return the folder below `root` for the container with this uuid, without creating it."""
         return cls(root / hashlib.sha256(uuid.encode()).hexdigest()[:32])
 

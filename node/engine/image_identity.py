@@ -54,7 +54,7 @@ class ImageIdentities:
         """The client that has asked for the kind of store, and the answer: a restarted Docker gets a new client."""
         try:
             self._records = msgspec.json.decode(path.read_bytes(), type=_IdentityRecords)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             self._records = _IdentityRecords()
 
     def find_build(self, client: docker.APIClient, image: str, platform: str | None = None) -> ImageBuild | None:

@@ -104,7 +104,7 @@ class MemoryEngine:
     _pulled_ids: set[str] = field(default_factory=set)
     """The ids of images that were not here before their pull."""
     _held: dict[str, _MemoryContainer] = field(default_factory=dict)
-    _numbers: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
+    _numbers: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
     _logs: dict[str, MemoryLog] = field(default_factory=dict)
     _watchers: list[Callable[[], None]] = field(default_factory=list)
     networks: dict[str, NetworkSpec] = field(default_factory=dict)

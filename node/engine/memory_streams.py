@@ -101,7 +101,7 @@ class MemoryExec:
     async def send(self, data: bytes) -> None:
         try:
             await self._to_stdin.send(data)
-        except (trio.ClosedResourceError, trio.BrokenResourceError):
+        except trio.ClosedResourceError, trio.BrokenResourceError:
             raise EngineError("failed", "the command reads no input any more") from None
 
     async def end_input(self) -> None:
@@ -194,7 +194,7 @@ class MemoryServer:
             answer = f"HTTP/1.1 {status} -\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
             try:
                 await self._to_client.send(answer)
-            except (trio.ClosedResourceError, trio.BrokenResourceError):
+            except trio.ClosedResourceError, trio.BrokenResourceError:
                 raise EngineError("failed", "nothing more is read there") from None
             if b"connection: close" in head.lower():
                 await self.end_input()
@@ -205,7 +205,7 @@ class MemoryServer:
     async def receive(self) -> bytes:
         try:
             return await self._from_server.receive()
-        except (trio.EndOfChannel, trio.ClosedResourceError):
+        except trio.EndOfChannel, trio.ClosedResourceError:
             return b""
 
     def close(self) -> None:
@@ -216,7 +216,7 @@ class MemoryServer:
 
 async def read_log(
     log: MemoryLog, number: int, first: tuple[LogLine, ...], *, should_follow: Callable[[], bool]
-) -> AsyncGenerator[tuple[LogLine, ...], None]:
+) -> AsyncGenerator[tuple[LogLine, ...]]:
     """Yield batches of log lines: the lines in `first`, and then the lines of `log` after line number `number`.
 
     At the end of the log, this waits for more lines as long as `should_follow` returns True.
@@ -233,7 +233,7 @@ async def read_log(
             await news.wait()
 
 
-async def make_stats() -> AsyncGenerator[Mapping[str, Any], None]:
+async def make_stats() -> AsyncGenerator[Mapping[str, Any]]:
     """Yield made-up stats once a second: a load that comes and goes every 20 s."""
     used = received = written = 0
     for second in count():

@@ -45,7 +45,7 @@ class MountTable(NamedTuple):
     """The mount points that are not read-only."""
 
     @classmethod
-    def of_process(cls, pid: int, proc: Path = PROC) -> "MountTable":
+    def of_process(cls, pid: int, proc: Path = PROC) -> MountTable:
         """Read the table of a process; it is empty if the process has ended."""
         roots, writable = {}, set()
         with suppress(OSError), open_regular(proc / str(pid), "mountinfo") as file:

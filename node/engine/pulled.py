@@ -74,7 +74,7 @@ class PulledImages:
     def _read(self) -> dict[str, set[str]]:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=dict[str, set[str]])
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return {}
 
     def _write(self, ours: dict[str, set[str]]) -> None:

@@ -71,14 +71,14 @@ class RawConnection:
         """Send raw bytes. Raises EngineError if the other side no longer reads."""
         try:
             await self._stream.send_all(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             raise _SendFailed("failed", "nothing more is read there") from None
 
     async def end_input(self) -> None:
         """Close the sending side."""
         try:
             await self._stream.send_eof()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return
 
 

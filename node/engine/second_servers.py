@@ -70,9 +70,7 @@ class DataAccess(NamedTuple):
     """The data directories of its server."""
 
     @classmethod
-    def of(
-        cls, writer: Writer, folders: Mapping[str, str], paths: Mapping[str, str], table: MountTable
-    ) -> "DataAccess":
+    def of(cls, writer: Writer, folders: Mapping[str, str], paths: Mapping[str, str], table: MountTable) -> DataAccess:
         """Locate a container's volumes and folders; `folders` has their paths on the host, `paths` those in `table`."""
         writable = {(name, each) for name in folders for each in (folders[name], *table.locate_tree(paths[name]))}
         data = {

@@ -74,7 +74,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
         """Return the version of a container's files, 0 if it has none."""
         try:
             return int((self.folder_of(uuid) / VERSION_FILE).read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return 0
 
     def set_warning(self, uuid: str, number: int, text: str) -> None:

@@ -85,7 +85,7 @@ class DockerStreams:
             yield stats
 
     @asynccontextmanager
-    async def exec(self, external_id: str, spec: ExecSpec) -> AsyncIterator["DockerExec"]:
+    async def exec(self, external_id: str, spec: ExecSpec) -> AsyncIterator[DockerExec]:
         """Run a command in a container.  Leaving the block terminates the command if it still runs."""
         prefix, exec_id = await self._call(lambda client: (_prefix(client), self._create(client, external_id, spec)))
         body = {"Detach": False, "Tty": spec.tty}
@@ -99,7 +99,7 @@ class DockerStreams:
                     await session.hang_up()
 
     @asynccontextmanager
-    async def attach(self, external_id: str) -> AsyncIterator["DockerAttachment"]:
+    async def attach(self, external_id: str) -> AsyncIterator[DockerAttachment]:
         """Connect to the main process."""
         prefix, found = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
         spec = ExecSpec(command=(), tty=bool(found["Config"]["Tty"]))
@@ -140,7 +140,7 @@ class DockerStreams:
 
 
 @asynccontextmanager
-async def _reading_ahead(session: "DockerExec") -> AsyncIterator[None]:
+async def _reading_ahead(session: DockerExec) -> AsyncIterator[None]:
     """Run the session's `read_ahead_after_exit` during the block. An error of the block is raised without a group."""
     try:
         async with trio.open_nursery() as nursery:
@@ -155,7 +155,7 @@ def _prefix(client: Any) -> str:
     return f"/v{client.api_version}"
 
 
-async def _read_log_lines(response: RawConnection, cutter: LogSplitter) -> AsyncGenerator[tuple[LogLine, ...], None]:
+async def _read_log_lines(response: RawConnection, cutter: LogSplitter) -> AsyncGenerator[tuple[LogLine, ...]]:
     while data := await response.receive():
         if lines := cutter.feed(data):
             yield tuple(lines)
@@ -163,7 +163,7 @@ async def _read_log_lines(response: RawConnection, cutter: LogSplitter) -> Async
         yield tuple(rest)
 
 
-async def _read_stats(response: RawConnection) -> AsyncGenerator[Mapping[str, Any], None]:
+async def _read_stats(response: RawConnection) -> AsyncGenerator[Mapping[str, Any]]:
     held = b""
     while data := await response.receive():
         *whole, held = (held + data).split(b"\n")

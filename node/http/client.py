@@ -53,7 +53,7 @@ def tls_context(authority: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the given CA in PEM format, or the host's CAs if `authority` is empty."""
     try:
         return client_context(authority or None)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         raise FetchError("certificate", "the authority is not a certificate in PEM format") from None
 
 
@@ -98,9 +98,9 @@ def fetch(
     try:
         # Only cancellation bounds the whole call: the timeouts of a blocking client start again with each byte.
         return trio.run(run)
-    except (trio.TooSlowError, httpx.TimeoutException):
+    except trio.TooSlowError, httpx.TimeoutException:
         raise FetchError("timeout", "the request timed out") from None
-    except (httpx.ProxyError, ImportError):  # httpx needs another package for SOCKS.
+    except httpx.ProxyError, ImportError:  # httpx needs another package for SOCKS.
         raise FetchError("unreachable", "the proxy refuses the connection, or is not an HTTP proxy") from None
     except (httpx.HTTPError, httpx.InvalidURL, OSError, ValueError, OverflowError) as error:
         raise _translate_error(error) from None

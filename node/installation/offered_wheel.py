@@ -30,7 +30,7 @@ def describe_wheel(path: Path, digest: str) -> Wheel | None:
                 return None
             with archive.open("node/config.py") as config:
                 level = _LEVEL.search(config.read(MAX_CONFIG_BYTES))
-    except (InstallError, KeyError, RuntimeError, EOFError, OSError, ValueError, zipfile.BadZipFile, zlib.error):
+    except InstallError, KeyError, RuntimeError, EOFError, OSError, ValueError, zipfile.BadZipFile, zlib.error:
         return None
     return None if level is None else Wheel(digest=digest, size=size, version=version, feature_level=int(level[1]))
 

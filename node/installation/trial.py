@@ -96,7 +96,7 @@ def _die_with_parent() -> None:
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def _wait(child: "subprocess.Popen[bytes]", timeout: float) -> int | None:
+def _wait(child: subprocess.Popen[bytes], timeout: float) -> int | None:
     give_up_at = time.monotonic() + timeout
     while child.poll() is None and time.monotonic() < give_up_at:
         if signal.sigtimedwait(STOP_SIGNALS, _POLL) is not None:
@@ -104,7 +104,7 @@ def _wait(child: "subprocess.Popen[bytes]", timeout: float) -> int | None:
     return child.poll()
 
 
-def _terminate(child: "subprocess.Popen[bytes]") -> None:
+def _terminate(child: subprocess.Popen[bytes]) -> None:
     child.terminate()
     with suppress(subprocess.TimeoutExpired):
         child.wait(STOP_TIMEOUT)

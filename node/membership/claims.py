@@ -93,7 +93,7 @@ def read_starts(path: Path) -> StartRecord:
     """Read the start record.  A missing or corrupt file gives an empty record, and the cluster decides."""
     try:
         return msgspec.json.decode(read_checked(path), type=StartRecord)
-    except (OSError, CorruptFileError, msgspec.MsgspecError):
+    except OSError, CorruptFileError, msgspec.MsgspecError:
         return StartRecord()
 
 

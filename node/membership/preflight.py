@@ -212,7 +212,7 @@ def _explain_bind_error(error: OSError, kind: str, address: str, port: int, opti
     return error.strerror or str(error), f"take another with {option}"
 
 
-def check_certificate(certificate: "Certificate", now: float) -> Finding:
+def check_certificate(certificate: Certificate, now: float) -> Finding:
     """Return a finding on this host's peer certificate: it fails outside its dates, and warns near their end.
 
     `now` is in epoch seconds. No member accepts connections from a host whose certificate has expired.
@@ -316,7 +316,7 @@ async def probe_pair(me: str, target: ProbeTarget, key: bytes, *, timeout: float
     return PairReport(tuple(found[each] for each in ("tcp", "udp", "overlay", "mtu") if each in found), mtus[0])
 
 
-async def probe_orchestrator(me: str, host: "Host", orchestration: str) -> list[Finding]:
+async def probe_orchestrator(me: str, host: Host, orchestration: str) -> list[Finding]:
     """Connect to the TCP ports of Kubernetes or Swarm on which a host should listen now."""
     if (status := host.orchestrator) is None:
         return []

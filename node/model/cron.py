@@ -71,7 +71,7 @@ def _search(expression: str, zone: str, after: int) -> int:
     check_syntax(expression, zone)
     try:
         rules = ZoneInfo(zone)
-    except (ZoneInfoNotFoundError, OSError, ValueError):
+    except ZoneInfoNotFoundError, OSError, ValueError:
         raise _unknown_zone(zone) from None
     try:
         times = CronSim(expression, datetime.fromtimestamp(after // 1000, rules))
@@ -79,5 +79,5 @@ def _search(expression: str, zone: str, after: int) -> int:
         return next(due for each in times if (due := int(each.timestamp()) * 1000) > after)
     except CronSimError as error:
         raise ValueError(f"the cron expression {expression!a} has a {str(error).lower()}") from None
-    except (StopIteration, OverflowError, OSError, ValueError):
+    except StopIteration, OverflowError, OSError, ValueError:
         raise ValueError(f"the cron expression {expression!a} is never due") from None

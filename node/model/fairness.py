@@ -6,12 +6,9 @@ Replicas evict audit rows in this order, so it must not change once it is releas
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from itertools import count
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def round_robin(items: Iterable[T], owner_of: Callable[[T], Hashable]) -> list[T]:
+def round_robin[T](items: Iterable[T], owner_of: Callable[[T], Hashable]) -> list[T]:
     """Return the first item of each owner, then the second of each, and so on; ties keep their order.
 
     Every prefix of the result is max-min fair: the owners with the most items lose their last ones first.

@@ -37,7 +37,7 @@ def read_archive(archive: bytes) -> list[ArchiveEntry]:
     """Parse and validate an untrusted archive, and return its entries, parents first.  Raises ValueError."""
     try:
         entries = msgspec.msgpack.decode(archive, type=list[ArchiveEntry])
-    except (msgspec.DecodeError, RecursionError, UnicodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeError:
         raise ValueError("it has another format") from None
     if not 1 <= len(entries) <= MAX_ENTRIES or entries[0].path:
         raise ValueError(f"expected a root and at most {MAX_ENTRIES} entries")

@@ -1,16 +1,13 @@
 """Exponential back-off, and the intervals of schedules.  Pure; neither reads a clock."""
 
 import re
-from typing import TypeVar
-
-Duration = TypeVar("Duration", int, float)
 
 _MAX_DOUBLINGS = 32
 """Enough to reach every limit; without a bound, a long series of failures would overflow a float."""
 _UNIT_MS = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
-def backoff(failures: int, first: Duration, longest: Duration) -> Duration:
+def backoff[Duration: (int, float)](failures: int, first: Duration, longest: Duration) -> Duration:
     """Return the delay after consecutive failures: 0 without any, then `first`, doubling up to `longest`."""
     if failures <= 0:
         return 0

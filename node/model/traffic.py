@@ -103,7 +103,7 @@ class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     def options(self) -> DomainOptions:
         return self.custom_options or NO_OPTIONS
 
-    def with_options(self, options: DomainOptions) -> "Domain":
+    def with_options(self, options: DomainOptions) -> Domain:
         """Return this domain with `options` in place of its own."""
         return msgspec.structs.replace(self, custom_options=None if options == NO_OPTIONS else options)
 

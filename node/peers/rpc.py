@@ -12,7 +12,7 @@ from dataclasses import KW_ONLY, dataclass
 from enum import Enum, auto
 from functools import partial
 from math import inf
-from typing import Generic, Literal, Protocol, TypeVar
+from typing import Literal, Protocol
 
 import msgspec
 import trio
@@ -22,10 +22,6 @@ from node.runtime.logs import describe_error
 from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
-
-T = TypeVar("T")
-RequestT = TypeVar("RequestT")
-ReplyT = TypeVar("ReplyT")
 
 Contact = Literal["silent", "other CA", "refuses", "answers"]
 """The outcome of an attempt to connect to a node.
@@ -83,7 +79,7 @@ class Senders(Enum):
 
 
 @dataclass(frozen=True)
-class Codec(Generic[T]):
+class Codec[T]:
     """The wire format of a request or a reply."""
 
     encode: Callable[[T], bytes]
@@ -98,12 +94,12 @@ class Codec(Generic[T]):
             raise DecodeError(f"malformed message: {describe_error(error)}") from None
 
 
-def msgpack_codec(value_type: type[T]) -> Codec[T]:
+def msgpack_codec[T](value_type: type[T]) -> Codec[T]:
     """Return a MessagePack codec that validates what it reads against `value_type`. Prefer it for new RPCs."""
     return Codec(msgspec.msgpack.encode, partial(msgspec.msgpack.decode, type=value_type))
 
 
-def json_codec(value_type: type[T]) -> Codec[T]:
+def json_codec[T](value_type: type[T]) -> Codec[T]:
     """Return a codec that writes JSON, and validates what it reads against a type."""
     return Codec(msgspec.json.encode, partial(msgspec.json.decode, type=value_type))
 
@@ -125,7 +121,7 @@ class RpcHandler:
 
 
 @dataclass(frozen=True)
-class Rpc(Generic[RequestT, ReplyT]):
+class Rpc[RequestT, ReplyT]:
     """The declaration of one kind of request and its reply."""
 
     kind: Kind
@@ -177,7 +173,7 @@ class Rpc(Generic[RequestT, ReplyT]):
         return None
 
 
-async def fan_out(
+async def fan_out[T](
     hosts: Iterable[Host], call: Callable[[Host], Awaitable[T]], *, timeout: float, concurrency: float = inf
 ) -> tuple[dict[int, T], dict[int, str]]:
     """Run `call` for all hosts concurrently, under one deadline.  This is `Rpc.gather` for requests that differ.

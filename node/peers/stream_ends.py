@@ -60,13 +60,13 @@ class MemoryStreamEnd:
     async def send(self, message: StreamMessage) -> None:
         try:
             await self._out.send(message)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             raise StreamClosed from None
 
     async def receive(self) -> StreamMessage | None:
         try:
             return await self._incoming.receive()
-        except (trio.EndOfChannel, trio.ClosedResourceError):
+        except trio.EndOfChannel, trio.ClosedResourceError:
             return None
 
     def close(self) -> None:

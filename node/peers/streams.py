@@ -139,7 +139,7 @@ class Streams:
             with trio.move_on_after(PROBE_TIMEOUT):
                 async with self.open(row.host_id or 0, ProbePort(row.id, port)) as stream:
                     answer = await stream.receive()
-        except* (StreamFailed, StreamClosed):
+        except* StreamFailed, StreamClosed:
             pass
         return bool(answer.error) if isinstance(answer, Ended) else None
 

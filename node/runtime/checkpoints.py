@@ -23,7 +23,7 @@ T = TypeVar("T")
 _THREAD = trio.CapacityLimiter(1)
 
 
-def with_checkpoints(rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIME) -> AsyncIterator[T]:
+def with_checkpoints[T](rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIME) -> AsyncIterator[T]:
     """Iterate over `rows` asynchronously, skipping the pauses (None).
 
     Other tasks run at each pause, after every `at_a_time` rows, and whenever SLICE seconds have passed.
@@ -57,7 +57,7 @@ async def finish(work: Iterable[None]) -> None:
         await _pause()
 
 
-async def off_loop(work: Callable[[], T]) -> T:
+async def off_loop[T](work: Callable[[], T]) -> T:
     """Run CPU-heavy `work` in a thread and return its result. It may read the cluster's state, which is immutable.
 
     Only one such thread runs at a time: each additional one would compete with the event loop for the GIL.
@@ -65,7 +65,7 @@ async def off_loop(work: Callable[[], T]) -> T:
     return await trio.to_thread.run_sync(work, limiter=_THREAD)
 
 
-async def list_off_loop(pieces: Iterator[T]) -> list[T]:
+async def list_off_loop[T](pieces: Iterator[T]) -> list[T]:
     """Consume an iterator in batches with `off_loop`; other requests and cancellation get in between batches."""
     found: list[T] = []
     while more := await off_loop(lambda: list(islice(pieces, RENDERED_AT_A_TIME))):
@@ -73,7 +73,7 @@ async def list_off_loop(pieces: Iterator[T]) -> list[T]:
     return found
 
 
-def filter_rows(rows: Iterable[T | None], where: Callable[[T], bool]) -> Iterator[T | None]:
+def filter_rows[T](rows: Iterable[T | None], where: Callable[[T], bool]) -> Iterator[T | None]:
     """Yield the rows for which `where` is true, mixed with pauses (None), for use with `with_checkpoints`.
 
     Pauses in `rows` are passed on. More are inserted during long runs of rows that do not match.

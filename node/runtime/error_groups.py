@@ -1,12 +1,9 @@
 """Helpers for the exception groups that trio's nurseries raise."""
 
 from collections.abc import Iterator
-from typing import TypeVar
-
-E = TypeVar("E", bound=BaseException)
 
 
-def flatten(group: BaseExceptionGroup[E]) -> Iterator[E]:
+def flatten[E: BaseException](group: BaseExceptionGroup[E]) -> Iterator[E]:
     """Yield the errors of a group, and of the groups in it, one by one."""
     for error in group.exceptions:
         if isinstance(error, BaseExceptionGroup):
@@ -15,6 +12,6 @@ def flatten(group: BaseExceptionGroup[E]) -> Iterator[E]:
             yield error
 
 
-def first_error(group: BaseExceptionGroup[E]) -> E:
+def first_error[E: BaseException](group: BaseExceptionGroup[E]) -> E:
     """Return the first error of a group; the others mostly follow from it."""
     return next(flatten(group))

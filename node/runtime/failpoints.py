@@ -45,7 +45,7 @@ class Failpoint:
     """A file from which `SITE[:COUNT]` is read as soon as it exists; None once the site is known."""
 
     @classmethod
-    def parse(cls, text: str) -> "Failpoint":
+    def parse(cls, text: str) -> Failpoint:
         """Parse `SITE`, `SITE:COUNT` or `@FILE`; ValueError for an unknown site."""
         if text.startswith("@"):
             return cls(path=Path(text[1:]))

@@ -256,6 +256,6 @@ def _log_uncaught_in_thread(found: threading.ExceptHookArgs) -> None:
         log.error("a thread failed: please report this", exc_info=found.exc_value)
 
 
-def _log_unraisable(found: "sys.UnraisableHookArgs") -> None:
+def _log_unraisable(found: sys.UnraisableHookArgs) -> None:
     if found.exc_value is not None:
         log.error("a finalizer failed: please report this", exc_info=found.exc_value)

@@ -11,7 +11,7 @@ Ts = TypeVarTuple("Ts")
 log = logging.getLogger("corral.listeners")
 
 
-def notify(listeners: Iterable[Callable[[*Ts], object]], *args: *Ts) -> None:
+def notify[*Ts](listeners: Iterable[Callable[[*Ts], object]], *args: *Ts) -> None:
     """Call each listener with `args`, in order. Exceptions are logged and swallowed, except for MemoryError."""
     for listener in listeners:
         try:

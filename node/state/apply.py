@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import starmap
 from math import inf
-from typing import Generic, TypeVar, overload
+from typing import overload
 
 import msgspec
 
@@ -95,8 +95,6 @@ _SWEEPING = (
     c.UpgradeToService, c.DeployRelease, c.AdvanceRelease,
 )  # fmt: skip
 
-S = TypeVar("S", bound=State | None, covariant=True)
-
 
 class Fault(msgspec.Struct, frozen=True):
     """A command whose handler raised an unexpected error."""
@@ -108,7 +106,7 @@ class Fault(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Applied(Generic[S]):
+class Applied[S: State | None]:
     """The result of one log entry."""
 
     state: S
@@ -246,7 +244,7 @@ def _summary(command: AnyCommand, results: list[Result]) -> Result:
 
 
 @dataclass(frozen=True, slots=True)
-class AppliedAll(Generic[S]):
+class AppliedAll[S: State | None]:
     """The result of several log entries."""
 
     state: S

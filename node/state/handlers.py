@@ -15,7 +15,7 @@ HANDLERS: dict[type[Command], Handler[Any]] = {}
 """One handler for each command; node.state.apply imports the modules that contain them."""
 
 
-def handles(kind: type[C]) -> Callable[[Handler[C]], Handler[C]]:
+def handles[C: Command](kind: type[C]) -> Callable[[Handler[C]], Handler[C]]:
     """Return a decorator that registers the handler of a command type; ValueError if it has one already."""
 
     def register(handler: Handler[C]) -> Handler[C]:

@@ -570,5 +570,8 @@ class ProtectionCache:
 
     def _follow(self, old: Mapping[int, Any], new: Mapping[int, Any]) -> None:
         if old is not new:
-            for key in (*compress(new, map(is_not, new.values(), map(old.get, new))), *(old.keys() - new.keys())):
+            for key in (
+                *compress(new, map(is_not, new.values(), map(old.get, new), strict=True)),
+                *(old.keys() - new.keys()),
+            ):
                 self._influences.replace(old.get(key), new.get(key))

@@ -8,7 +8,6 @@ another container of its unit. The rules follow Rancher (section I of its featur
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 from itertools import islice
-from typing import TypeVar
 
 import msgspec
 
@@ -20,8 +19,6 @@ from node.state.rules.published import wanted_ports
 MAX_SIDEKICKS = 10
 PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"
 """A reserved name by which API clients can refer to the primary container, instead of by the service's name."""
-
-T = TypeVar("T")
 
 
 def launches_of(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> tuple[LaunchConfig, ...]:
@@ -52,7 +49,7 @@ def join_ports(launches: Sequence[LaunchConfig]) -> LaunchConfig:
     return msgspec.structs.replace(launches[0], ports=ports, network_mode="bridge")
 
 
-def split_ports(launches: Iterable[LaunchConfig], joined: Iterable[T]) -> Iterator[tuple[T, ...]]:
+def split_ports[T](launches: Iterable[LaunchConfig], joined: Iterable[T]) -> Iterator[tuple[T, ...]]:
     """Undo `join_ports`: split `joined`, which has one item per port, into one tuple per launch config."""
     rest = iter(joined)
     for each in launches:

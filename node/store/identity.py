@@ -141,7 +141,7 @@ class DataFolder:
         """Return the digests in `former_cas_file`; empty if it is missing or damaged."""
         try:
             return [bytes.fromhex(each) for each in self.former_cas_file.read_text().split()]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return []
 
     def note_former_ca(self, digest: bytes) -> None:

@@ -82,7 +82,7 @@ class LogStore:
         self._open(must_exist)
 
     @classmethod
-    def create(cls, path: Path) -> "LogStore":
+    def create(cls, path: Path) -> LogStore:
         """Delete any existing log at `path`, with its auxiliary files, and return an empty store."""
         for end in ("", "-wal", "-shm", "-mark", ".new", ".next"):
             path.with_name(path.name + end).unlink(missing_ok=True)

@@ -4,13 +4,10 @@ Learners (non-voting members) never count. The rules are from Ongaro's Raft diss
 """
 
 from collections.abc import Callable, Collection
-from typing import TypeVar
 
 from protocol.ids import NodeId
 from protocol.raft.messages import MAX_LEARNERS, MAX_VOTERS, Config
 from protocol.raft.vocabulary import ConfigRefused
-
-_Value = TypeVar("_Value", bound=float)
 
 
 def majority(voters: int) -> int:
@@ -23,7 +20,7 @@ def has_quorum(config: Config, nodes: Collection[NodeId]) -> bool:
     return bool(config.voters) and sum(voter in nodes for voter in config.voters) >= majority(len(config.voters))
 
 
-def quorum_value(config: Config, value_of: Callable[[NodeId], _Value]) -> _Value:
+def quorum_value[Value: float](config: Config, value_of: Callable[[NodeId], Value]) -> Value:
     """Return the largest value that a majority of the voters has reached; there must be voters."""
     values = sorted((value_of(voter) for voter in config.voters), reverse=True)
     return values[majority(len(values)) - 1]

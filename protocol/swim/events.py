@@ -1,7 +1,5 @@
 """The membership events that the SWIM failure detector emits."""
 
-from typing import TypeAlias
-
 import msgspec
 
 from protocol.swim.members import GossipMember
@@ -55,7 +53,7 @@ class MemberForgotten(msgspec.Struct, frozen=True):
     member: GossipMember
 
 
-Event: TypeAlias = (
+type Event = (
     MemberJoined
     | MemberUpdated
     | MemberSuspected

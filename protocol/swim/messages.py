@@ -10,7 +10,7 @@ exchange of whole member tables.
 import ipaddress
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple, TypeAlias
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
@@ -37,17 +37,17 @@ MAX_SYNC_DATAGRAMS: Final = 32
 That is enough for about 200 members. Of a larger table, a random sample is sent each time.
 """
 
-_NodeId: TypeAlias = Annotated[NodeId, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")]
-_Incarnation: TypeAlias = Annotated[Incarnation, msgspec.Meta(ge=0, le=MAX_INCARNATION)]
-_Seq: TypeAlias = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
-_Port: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=65535)]
-_Level: TypeAlias = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
-_Part: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=MAX_SYNC_DATAGRAMS)]
-_Name: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[\x21-\x7e]{1,128}\Z")]
-_Version: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[\x21-\x7e]{0,32}\Z")]
-_Key: TypeAlias = Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
-_Value: TypeAlias = Annotated[str, msgspec.Meta(max_length=128)]
-_Labels: TypeAlias = Annotated[dict[_Key, _Value], msgspec.Meta(max_length=16)]
+type _NodeId = Annotated[NodeId, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")]
+type _Incarnation = Annotated[Incarnation, msgspec.Meta(ge=0, le=MAX_INCARNATION)]
+type _Seq = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
+type _Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
+type _Level = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
+type _Part = Annotated[int, msgspec.Meta(ge=0, le=MAX_SYNC_DATAGRAMS)]
+type _Name = Annotated[str, msgspec.Meta(pattern=r"\A[\x21-\x7e]{1,128}\Z")]
+type _Version = Annotated[str, msgspec.Meta(pattern=r"\A[\x21-\x7e]{0,32}\Z")]
+type _Key = Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
+type _Value = Annotated[str, msgspec.Meta(max_length=128)]
+type _Labels = Annotated[dict[_Key, _Value], msgspec.Meta(max_length=16)]
 
 
 class Address(NamedTuple):
@@ -149,7 +149,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True):
     meta: Meta
 
 
-_Records: TypeAlias = Annotated[tuple[Record, ...], msgspec.Meta(max_length=MAX_PACKET_MESSAGES)]
+type _Records = Annotated[tuple[Record, ...], msgspec.Meta(max_length=MAX_PACKET_MESSAGES)]
 
 
 class SyncRequest(msgspec.Struct, frozen=True, array_like=True, tag=9):
@@ -170,10 +170,10 @@ class SyncReply(msgspec.Struct, frozen=True, array_like=True, tag=10):
     records: _Records
 
 
-Claim: TypeAlias = Alive | Suspect | Dead | Left
+type Claim = Alive | Suspect | Dead | Left
 """A message that asserts the state of a member."""
-Message: TypeAlias = Ping | PingRequest | ProbeAck | Nack | Alive | Suspect | Dead | Left | SyncRequest | SyncReply
-_Messages: TypeAlias = Annotated[tuple[Message, ...], msgspec.Meta(max_length=MAX_PACKET_MESSAGES)]
+type Message = Ping | PingRequest | ProbeAck | Nack | Alive | Suspect | Dead | Left | SyncRequest | SyncReply
+type _Messages = Annotated[tuple[Message, ...], msgspec.Meta(max_length=MAX_PACKET_MESSAGES)]
 
 
 class Packet(msgspec.Struct, frozen=True, array_like=True):

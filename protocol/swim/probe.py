@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from math import inf
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 from protocol.ids import NodeId
 from protocol.swim.health import LocalHealth
@@ -27,9 +27,9 @@ NACK_SHARE: Final = 0.8
 MAX_SKIPS: Final = 7
 """Maximum number of consecutive pings to watched members that are skipped. The next ping tests that UDP works."""
 
-Outgoing: TypeAlias = tuple[NodeId, Message]
+type Outgoing = tuple[NodeId, Message]
 """A message to send, as (recipient, message)."""
-Watched: TypeAlias = Callable[[], Mapping[NodeId, float]]
+type Watched = Callable[[], Mapping[NodeId, float]]
 """A callback that returns the watched members, each with the time when it was last heard."""
 
 

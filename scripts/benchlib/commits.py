@@ -70,11 +70,11 @@ class Commits:
                     ids |= {frame.number - 1: _done(frame).id for frame in reader.feed(sock.recv(65536))}
         return [ids[number] for number in sorted(ids)]
 
-    def connect(self, stacks: list[int], size: int) -> "tuple[CommitTalk, socket.socket]":
+    def connect(self, stacks: list[int], size: int) -> tuple[CommitTalk, socket.socket]:
         """Open a connection on which descriptions are written."""
         return CommitTalk(stacks, size), self.open()
 
-    def connect_api(self) -> "tuple[StackTalk, socket.socket]":
+    def connect_api(self) -> tuple[StackTalk, socket.socket]:
         """Open a connection to the leader's API, on which stacks are made."""
         authority = f"{self.leader.address}:{self.leader.api_port}"
         sock = socket.create_connection((self.leader.address, self.leader.api_port))

@@ -37,7 +37,7 @@ class Etcd:
         self._processes: list[subprocess.Popen[bytes]] = []
         self._ports: list[tuple[str, int, int, int]] = []
 
-    def __enter__(self) -> "Etcd":
+    def __enter__(self) -> Etcd:
         for number in (1, 2, 3):
             address = f"{self._network}.{number}"
             peer, grpc, plain = (free_port(address) for _ in range(3))
@@ -111,7 +111,7 @@ class Etcd:
         """Put one value; both are base64, as the gateway has them."""
         self._ask(self.leader(), "POST", "/v3/kv/put", {"key": key, "value": value})
 
-    def connect(self, size: int, *, at_follower: bool) -> "tuple[PutTalk, socket.socket]":
+    def connect(self, size: int, *, at_follower: bool) -> tuple[PutTalk, socket.socket]:
         """Open a gRPC connection to the leader or to a follower."""
         address, _, grpc, _ = self._ports[self.leader() - at_follower]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -121,7 +121,7 @@ class Etcd:
         sock = context.wrap_socket(socket.create_connection((address, grpc)), server_hostname="localhost")
         return PutTalk(f"{address}:{grpc}", size), sock
 
-    def connect_gateway(self, size: int) -> "tuple[GatewayTalk, socket.socket]":
+    def connect_gateway(self, size: int) -> tuple[GatewayTalk, socket.socket]:
         """Open a connection to the leader's HTTP gateway."""
         address, _, _, plain = self._ports[self.leader()]
         return GatewayTalk(f"{address}:{plain}", size), socket.create_connection((address, plain))

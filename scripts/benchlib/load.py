@@ -80,7 +80,7 @@ class _Line:
         while self.unsent:
             try:
                 sent = self.sock.send(self.unsent)
-            except (BlockingIOError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantWriteError:
                 return
             self.unsent = self.unsent[sent:]
 
@@ -90,7 +90,7 @@ class _Line:
         while True:
             try:
                 data = self.sock.recv(READ_BYTES)
-            except (BlockingIOError, ssl.SSLWantReadError):
+            except BlockingIOError, ssl.SSLWantReadError:
                 return b"".join(pieces)
             if not data:
                 raise LoadError("the connection was closed by the other side")

@@ -44,7 +44,7 @@ class Visitors:
         self._is_over = threading.Event()
         self._threads = [threading.Thread(target=self._run, args=(Random(each),)) for each in range(self.clients)]
 
-    def __enter__(self) -> "Visitors":
+    def __enter__(self) -> Visitors:
         for thread in self._threads:
             thread.start()
         return self

@@ -12,9 +12,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
 STEP = 0.02
 """Seconds between two questions for a name; what is measured is too long by at most this."""
 SERVER = ("169.254.169.250", 53)
@@ -36,7 +34,7 @@ def open_socket(network: Path) -> socket.socket:
     return run_inside(network, make)  # A socket stays where it was made.
 
 
-def run_inside(network: Path, work: Callable[[], T]) -> T:
+def run_inside[T](network: Path, work: Callable[[], T]) -> T:
     """Do work in a network and return what it does; a namespace is a thread's own, and ends with the thread."""
     done: list[T] = []
     failed: list[OSError] = []

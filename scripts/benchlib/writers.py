@@ -47,7 +47,7 @@ class Writers:
             for number in range(clients)
         ]
 
-    def __enter__(self) -> "Writers":
+    def __enter__(self) -> Writers:
         for thread in self._threads:
             thread.start()
         return self

@@ -17,7 +17,7 @@ class Found:
     """The one on its label first, then those it really has."""
 
     @classmethod
-    def parse(cls, line: str) -> "Found":
+    def parse(cls, line: str) -> Found:
         """Read `UUID /NAME STATUS ADDRESS/PREFIX ADDRESS…`."""
         uuid, name, status, label, *addresses = line.split()
         return cls(uuid, name.lstrip("/"), status == "running", (label.partition("/")[0], *addresses))

@@ -7,12 +7,11 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from scripts.demolib.api import Answer, ask
 from scripts.lablib import Lab, LabError, procs
 
-T = TypeVar("T")
 Json = dict[str, Any]
 
 PATIENCE = 60.0
@@ -34,7 +33,7 @@ class NotSoError(AssertionError):
     """Something that was waited for did not become so."""
 
 
-def eventually(look: Callable[[], T | None], what: str, *, timeout: float = PATIENCE, step: float = 0.0) -> T:
+def eventually[T](look: Callable[[], T | None], what: str, *, timeout: float = PATIENCE, step: float = 0.0) -> T:
     """Look until something other than None or False is seen, and return it.
 
     Without a `step`, each pause is as long as the look before it, within bounds: a look that starts programs must leave
@@ -99,7 +98,7 @@ class Cluster:
                 return False
             row = self.api(host, "GET", f"/v1/hosts/{own['hostId']}").body
             return bool(row["state"] == row["agentState"] == "active")
-        except (OSError, KeyError, TypeError, StopIteration, LabError):
+        except OSError, KeyError, TypeError, StopIteration, LabError:
             return False
 
     def kill(self, host: str) -> None:
@@ -165,7 +164,7 @@ class Cluster:
 
     def inside(
         self, host: str, name: str, *argv: str, check: bool = True, timeout: float = 60
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command in one of the cluster's containers, by its name there."""
         line = f'exec docker exec "$({find_in_docker(name)})" "$@"'
         return self.lab.exec(host, ["sh", "-c", line, "sh", *argv], check=check, timeout=timeout)

@@ -29,7 +29,7 @@ class World(Protocol):
     has_kernel: bool
     """Whether hosts have an engine, an overlay and containers of their own."""
 
-    def run(self, host: str, line: str, timeout: float) -> "subprocess.CompletedProcess[str]":
+    def run(self, host: str, line: str, timeout: float) -> subprocess.CompletedProcess[str]:
         """Run one line at a host's shell."""
 
     def launch(self, host: str, line: str) -> str:
@@ -56,7 +56,7 @@ class Act:
     """One thing that is shown."""
 
     what: str
-    play: "Callable[[Stage], None]"
+    play: Callable[[Stage], None]
     needs_kernel: bool = False
 
 

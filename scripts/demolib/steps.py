@@ -4,7 +4,7 @@ from scripts.demolib import acts, applications, composing, drill, faults, people
 from scripts.demolib.stage import Act, Step
 
 
-def _kernel(what: str, play: "acts.Play") -> Act:
+def _kernel(what: str, play: acts.Play) -> Act:
     return Act(what, play, needs_kernel=True)
 
 

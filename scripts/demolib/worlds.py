@@ -46,7 +46,7 @@ class LabWorld:
             pages = f"no web pages from here: {error}\n"
         return f"{pages}{lab} exec h1 bash    opens a shell on h1 (or h2, h3)\n{lab} down            removes the hosts"
 
-    def run(self, host: str, line: str, timeout: float) -> "subprocess.CompletedProcess[str]":
+    def run(self, host: str, line: str, timeout: float) -> subprocess.CompletedProcess[str]:
         """Run one line at a host's shell."""
         return self.lab.exec(host, ["sh", "-c", line], check=False, timeout=timeout)
 
@@ -110,7 +110,7 @@ class LightWorld:
         end = f"to end it: stop the processes that have {self._folder} in their command lines, and remove that folder"
         return "\n".join([pages, *lines, end])
 
-    def run(self, host: str, line: str, timeout: float) -> "subprocess.CompletedProcess[str]":
+    def run(self, host: str, line: str, timeout: float) -> subprocess.CompletedProcess[str]:
         """Run one line at what stands for a host's shell: its variables are the host's."""
         return subprocess.run(
             ["sh", "-c", line],

@@ -69,7 +69,7 @@ def is_up(space: Space) -> bool:
     """Tell whether the host's engine answers."""
     try:
         return _call(space, "GET", "/info")[0] == 200
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
 
 

@@ -14,14 +14,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from scripts.lablib import applications, cgroups, engine, ground, images, kubernetes, layout as names, procs, switch
 from scripts.lablib.errors import LabError
 from scripts.lablib.layout import Layout
 from scripts.lablib.space import Space, find_space, mount_private, open_space
 
-_T = TypeVar("_T")
 _SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # What would lead a command in a host back to the machine's own engine, proxies or cluster.
 _FOREIGN_ENV = ("DOCKER_", "RANCHER_", "CORRAL_LAB_", "XDG_", "PYTHONPATH", "PYTHONHOME")
@@ -48,7 +46,7 @@ class Process:
     `pid` is the command's PID as the machine counts.
     """
 
-    def __init__(self, popen: "subprocess.Popen[bytes]", log: Path) -> None:
+    def __init__(self, popen: subprocess.Popen[bytes], log: Path) -> None:
         self.popen = popen
         self.log = log
         procs.wait_until(lambda: popen.poll() is not None or bool(procs.children(popen.pid)), timeout=5, step=0.002)
@@ -217,7 +215,7 @@ class Lab:
         timeout: float | None = 60,
         input: str | None = None,
         env: Mapping[str, str] | None = None,
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command on a host and return its outcome; with `check` a failing one is an error with its output."""
         # KILL: after a timeout nothing may keep the pipes open.
         command, environment = self.enter(host, argv, leash="KILL")
@@ -444,7 +442,7 @@ def _as_signal(status: int | None) -> int | None:
     return 128 - status if status is not None and status > 128 else status
 
 
-def _together(work: Callable[[_T], object], items: Sequence[_T]) -> None:
+def _together[T](work: Callable[[T], object], items: Sequence[T]) -> None:
     """Do the work for all items at once; the first failure is raised once all have ended."""
     with ThreadPoolExecutor(max_workers=max(1, len(items))) as pool:
         list(pool.map(work, items))

@@ -42,7 +42,7 @@ class Layout:
     """Folder of all labs; must be on a disk on which overlay mounts work."""
 
     @classmethod
-    def of(cls, name: str) -> "Layout":
+    def of(cls, name: str) -> Layout:
         """Check the lab's name and read the folder of all labs from CORRAL_LAB_ROOT."""
         if not _LAB_NAME.fullmatch(name):
             raise LabError(f"lab name {name!r}: use lower-case letters, digits and dashes, at most 31", code=2)

@@ -87,7 +87,7 @@ class SystemdHost:
 
     def run(
         self, line: str, *, check: bool = True, env: Mapping[str, str] | None = None
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run a line of shell as root, with its errors in `stdout` too; with `check` a failure is a LabError."""
         if (space := self._find()) is None:
             raise LabError(f"{self.host}: systemd does not run")

@@ -19,7 +19,7 @@ from functools import cache
 from pathlib import Path
 from random import SystemRandom
 from types import MappingProxyType, TracebackType
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from scripts.lightlib.forking import Fork, Program
 
@@ -34,7 +34,6 @@ MAX_RESERVED = 1000
 ACTIVE = "this host is active"
 CLUSTER = "/v1/clusters/cluster"
 
-T = TypeVar("T")
 
 _may_fork = False
 _reserved = deque[int]()
@@ -50,7 +49,7 @@ class NotSoError(AssertionError):
     """Something did not become true in time."""
 
 
-def eventually(
+def eventually[T](
     look: Callable[[], T | Literal[False] | None], what: str, *, timeout: float = PATIENCE, step: float = 0.05
 ) -> T:
     """Return what `look` returns once that is true; NotSoError with `what` when it does not become so.
@@ -135,7 +134,7 @@ class LightNode:
     """The folder whose `node` package runs: this checkout, or an earlier release (scripts/lightlib/releases.py)."""
     overlay_port: int = field(default_factory=lambda: free_port("0.0.0.0"))
     """Several clusters may be on these addresses, and a join tries the port of the overlay, too."""
-    process: "subprocess.Popen[bytes] | Fork | None" = None
+    process: subprocess.Popen[bytes] | Fork | None = None
     logs: list[Path] = field(default_factory=list)
 
     @property
@@ -224,7 +223,7 @@ class LightCluster:
         self.token = ""
         self.access_key = self.secret_key = ""
 
-    def __enter__(self) -> "LightCluster":
+    def __enter__(self) -> LightCluster:
         return self
 
     def __exit__(
@@ -358,7 +357,7 @@ def run_node(*words: str, timeout: float = 60.0, variables: dict[str, str] | Non
             process.wait()
 
 
-def _start(program: Program, within: Sequence[str] = (), *, is_cold: bool = False) -> "subprocess.Popen[bytes] | Fork":
+def _start(program: Program, within: Sequence[str] = (), *, is_cold: bool = False) -> subprocess.Popen[bytes] | Fork:
     """Start a program, `within` another one; the files for its output are empty then."""
     with program.stdin.open("rb") as given, program.stdout.open("wb") as out, program.stderr.open("wb") as err:
         if _may_fork and not is_cold and not within and program.cwd == ROOT:
@@ -369,7 +368,7 @@ def _start(program: Program, within: Sequence[str] = (), *, is_cold: bool = Fals
 
 
 @contextmanager
-def running(*words: str) -> "Iterator[subprocess.Popen[bytes]]":
+def running(*words: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run `node WORDS` in the background; it ends with the block."""
     process = subprocess.Popen(
         [sys.executable, "-m", "node", *words],

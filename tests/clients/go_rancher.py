@@ -41,7 +41,7 @@ class GoRancher:
         self.types: dict[str, Record] = {}
 
     @classmethod
-    async def connect(cls, wire: Wire, url: str, key: tuple[str, str]) -> "GoRancher":
+    async def connect(cls, wire: Wire, url: str, key: tuple[str, str]) -> GoRancher:
         """Find the schemas from any URL of the API."""
         client = cls(wire, key)
         reply = await client._send("GET", url)

@@ -27,7 +27,7 @@ class RancherCli:
         self._key = key
 
     @classmethod
-    async def start(cls, wire: Wire, url: str, key: tuple[str, str], environment: str = "") -> "RancherCli":
+    async def start(cls, wire: Wire, url: str, key: tuple[str, str], environment: str = "") -> RancherCli:
         """Find the environment, and begin again inside of it."""
         raw = await GoRancher.connect(wire, url, key)
         projects = await raw.rows("project")

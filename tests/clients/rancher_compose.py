@@ -37,7 +37,7 @@ class Wanted:
     scale: int = 1
     metadata: Mapping[str, Any] = field(default_factory=dict)
     health_check: Record | None = None
-    sidekicks: Mapping[str, "Wanted"] = field(default_factory=dict)
+    sidekicks: Mapping[str, Wanted] = field(default_factory=dict)
     volumes_from: tuple[str, ...] = ()
     net: str = ""
     """`container:NAME`."""
@@ -63,7 +63,7 @@ class RancherCompose:
     @classmethod
     async def start(
         cls, wire: Wire, url: str, key: tuple[str, str], project: str, services: Mapping[str, Wanted]
-    ) -> "RancherCompose":
+    ) -> RancherCompose:
         """Do what every command begins with."""
         client = await GoRancher.connect(wire, url, key)
         if "POST" not in (client.types.get("environment", {}).get("collectionMethods") or ()):

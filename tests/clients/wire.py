@@ -100,7 +100,7 @@ class Wire:
                 return await _read_reply(connection, stream)
 
     @asynccontextmanager
-    async def open_socket(self, url: str, headers: Mapping[str, str] = MappingProxyType({})) -> AsyncIterator["Frames"]:
+    async def open_socket(self, url: str, headers: Mapping[str, str] = MappingProxyType({})) -> AsyncIterator[Frames]:
         """Open a websocket; RefusedSocketError where the answer is another."""
         host, port, target = _address(url)
         self.asked.append(Asked(f"SOCKET {target.partition('?')[0]}", b""))

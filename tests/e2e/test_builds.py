@@ -34,7 +34,7 @@ def holders(cluster: Cluster) -> list[list[str]]:
 
 @pytest.mark.tier(4)
 def test_built_image_runs_on_two_hosts_and_a_rollback_leads_to_the_old_one(cluster: Cluster, site: Path) -> None:
-    def compose(words: str) -> "subprocess.CompletedProcess[str]":
+    def compose(words: str) -> subprocess.CompletedProcess[str]:
         line = ["node", "compose", "-p", "site", "-f", str(site / "compose.yaml"), *words.split()]
         return cluster.lab.exec("h2", line, timeout=300)
 

@@ -34,7 +34,7 @@ secrets: {token: {environment: TOKEN}}
 """
 
 
-def compose(cluster: Cluster, words: str, *variables: str, check: bool = True) -> "subprocess.CompletedProcess[str]":
+def compose(cluster: Cluster, words: str, *variables: str, check: bool = True) -> subprocess.CompletedProcess[str]:
     line = ["env", "TOKEN=first\n", *variables, "sh", "-c", f'printf %s "$0" | node compose -p blog -f - {words}', FILE]
     return cluster.lab.exec("h2", line, check=check, timeout=300)
 

@@ -49,14 +49,14 @@ class Database:
 
     def deploy(
         self, *, first_start: str = "true", start_period: str = "2m", options: str = ""
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         folder, lab = f"/run/{self.stack}", self.cluster.lab
         lab.exec("h1", ["mkdir", folder])
         lab.exec("h1", ["tee", f"{folder}/compose.yaml"], input=COMPOSE_FILE % start_period)
         lab.exec("h1", ["tee", f"{folder}/import.sh"], input=first_start)
         return lab.exec("h1", ["sh", "-c", f"cd {folder}; node compose up -d {options}"], check=False, timeout=200)
 
-    def compose(self, words: str, **services: object) -> "subprocess.CompletedProcess[str]":
+    def compose(self, words: str, **services: object) -> subprocess.CompletedProcess[str]:
         """Run `node compose` with a file that has these services."""
         lab, path = self.cluster.lab, f"/run/{self.stack}.yaml"
         lab.exec("h1", ["tee", path], input=json.dumps({"services": services, "volumes": {"data": {}, "log": {}}}))
@@ -116,7 +116,7 @@ def test_scale_starts_no_second_server_on_the_volume(cluster: Cluster, database:
     assert (scaled.returncode, "would write to scale_data" in scaled.stderr) == (1, True)
 
 
-def assert_refused_as_twin(result: "subprocess.CompletedProcess[str]") -> None:
+def assert_refused_as_twin(result: subprocess.CompletedProcess[str]) -> None:
     assert result.returncode != 0
     assert "runs the same program" in result.stderr
 
@@ -326,11 +326,11 @@ def test_visitor_or_agent_does_not_lead_the_database_to_an_empty_copy(cluster: C
 
 
 def test_global_database_waits_for_the_host_with_its_data(cluster: Cluster, database: Database) -> None:
-    def deploy(*constraints: str) -> "subprocess.CompletedProcess[str]":
+    def deploy(*constraints: str) -> subprocess.CompletedProcess[str]:
         placement = {"mode": "global", "placement": {"constraints": constraints}}
         return database.compose("up -d --wait-timeout 25", db=SERVER | {"deploy": placement})
 
-    def assert_waits(result: "subprocess.CompletedProcess[str]") -> None:
+    def assert_waits(result: subprocess.CompletedProcess[str]) -> None:
         assert (result.returncode > 0, "global_data is on h2" in result.stderr) == (True, True), result.stderr
         assert "global_data" not in cluster.lab.exec("h3", ["docker", "volume", "ls"]).stdout
 

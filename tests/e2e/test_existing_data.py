@@ -44,7 +44,7 @@ def docker_compose() -> Path:
     return install_docker_compose()
 
 
-def shell(cluster: Cluster, host: str, script: str, *, check: bool = True) -> "subprocess.CompletedProcess[str]":
+def shell(cluster: Cluster, host: str, script: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
     return cluster.lab.exec(host, ["bash", "-o", "pipefail", "-ec", script], check=check, timeout=200)
 
 
@@ -91,7 +91,7 @@ def test_project_of_docker_compose_is_adopted_with_its_data_and_can_go_back(
 
 
 def test_project_is_not_stopped_until_the_stack_would_get_its_data(cluster: Cluster, docker_compose: Path) -> None:
-    def run(file: str, command: str) -> "subprocess.CompletedProcess[str]":
+    def run(file: str, command: str) -> subprocess.CompletedProcess[str]:
         write_project(cluster, "my_shop", file)
         return shell(cluster, "h2", f"cd /run/my_shop; {command}", check=False)
 

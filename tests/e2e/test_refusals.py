@@ -4,14 +4,13 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import MEMBERS, SPARE, Day
 
-Done: TypeAlias = "subprocess.CompletedProcess[str]"
+type Done = subprocess.CompletedProcess[str]
 STATE = """
 find /var/lib/corral /run/corral -mindepth 1 -not -size 0 2>/dev/null | sort
 ip -o link | awk -F': ' '{print $2}'; ip route; nft list tables; docker network ls -q 2>/dev/null

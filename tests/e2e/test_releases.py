@@ -22,7 +22,7 @@ def world() -> Iterator[ShopWorld]:
         yield shop
 
 
-def node(world: ShopWorld, line: str, status: int = 0) -> "subprocess.CompletedProcess[str]":
+def node(world: ShopWorld, line: str, status: int = 0) -> subprocess.CompletedProcess[str]:
     result = world.lab.exec("h1", ["sh", "-c", f"cd {world.project}; node {line}"], check=False, timeout=240)
     print(f"$ node {line}\n{result.stderr[-3000:]}{result.stdout[-2000:]}")
     assert result.returncode == status

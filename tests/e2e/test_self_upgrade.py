@@ -68,7 +68,7 @@ class Installed:
     cluster: Cluster
     wheels: Path
 
-    def upgrade(self, host: str, *words: str | Path) -> "subprocess.CompletedProcess[str]":
+    def upgrade(self, host: str, *words: str | Path) -> subprocess.CompletedProcess[str]:
         return self.cluster.lab.exec(host, [CORRAL, "upgrade", *map(str, words)], check=False, timeout=PATIENCE)
 
     def each_host(self, line: str) -> list[str]:

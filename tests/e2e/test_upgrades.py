@@ -116,7 +116,7 @@ services:
 def test_bad_deployments_cost_one_container_at_most_and_the_mended_file_goes_forward(day: Day) -> None:
     cluster = day.cluster
 
-    def up(options: str, *variables: str) -> "subprocess.CompletedProcess[str]":
+    def up(options: str, *variables: str) -> subprocess.CompletedProcess[str]:
         line = f'printf %s "$0" | node compose -p shop -f - up -d {options}'
         return cluster.lab.exec("h2", ["env", *variables, "sh", "-c", line, FILE], check=False, timeout=300)
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from email.message import Message
 from http.server import BaseHTTPRequestHandler
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from node.capabilities.alerts.destination import Destination
 from node.model import AlertReceiver
@@ -152,11 +152,8 @@ class _Smtp(socketserver.BaseRequestHandler):
                 self._say("250 fine" if self.is_known else f"530 {ANSWER}")
 
 
-ServerT = TypeVar("ServerT", bound=_Server)
-
-
 @contextmanager
-def serving(server: ServerT) -> Iterator[ServerT]:
+def serving[ServerT: _Server](server: ServerT) -> Iterator[ServerT]:
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
     try:
         yield server

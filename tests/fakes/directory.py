@@ -25,7 +25,7 @@ class FakeDirectory:
             ProviderIdentity("openldap_user", id or f"id-{login}", login, login.title()), groups, token
         )
 
-    def make(self, kind: str, settings: str, secret: str) -> "FakeDirectory":
+    def make(self, kind: str, settings: str, secret: str) -> FakeDirectory:
         self.secret = secret
         return self
 

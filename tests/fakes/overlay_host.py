@@ -1,7 +1,7 @@
 """A host in memory for the overlay's plans: obeys each step as the kernel does, refusals included."""
 
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from node.plan.host.overlay_model import (
     MARK,
@@ -34,8 +34,6 @@ from node.plan.host.overlay_steps import (
     SetTrusted,
     StopChecksumOffload,
 )
-
-T = TypeVar("T")
 
 
 class OverlayHost:
@@ -161,7 +159,7 @@ class OverlayHost:
         self.facts = replace(self.facts, **fields)
 
 
-def _without(things: tuple[T, ...], thing: T) -> tuple[T, ...]:
+def _without[T](things: tuple[T, ...], thing: T) -> tuple[T, ...]:
     assert thing in things
     return tuple(at for at in things if at != thing)
 

@@ -49,7 +49,7 @@ class Group:
 class ModelDocker(DockerSwarm):
     """The Docker of one host."""
 
-    def __init__(self, world: "SwarmWorld", address: str) -> None:
+    def __init__(self, world: SwarmWorld, address: str) -> None:
         self.world, self.address = world, address
         self.is_on, self.is_manager, self.is_locked, self.has_live_restore = True, False, False, False
         self.has_stuck_task = False

@@ -19,7 +19,7 @@ SECONDS = 12
 BOUND = 300
 
 
-def chaos(tmp_path: Path, *words: str) -> "subprocess.Popen[str]":
+def chaos(tmp_path: Path, *words: str) -> subprocess.Popen[str]:
     argv = [sys.executable, "-m", "scripts.chaoslib", "--light", "--keep", str(tmp_path / "kept"), *words]
     return subprocess.Popen(
         argv, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True

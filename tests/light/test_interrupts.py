@@ -17,7 +17,7 @@ INTERRUPTED = 130
 LOST_AFTER = 5.0
 
 
-def interrupt(process: "subprocess.Popen[bytes]", after: float) -> Ran:
+def interrupt(process: subprocess.Popen[bytes], after: float) -> Ran:
     """Press Ctrl-C so many seconds later, and return how the command ended."""
     time.sleep(after)
     process.send_signal(signal.SIGINT)
@@ -27,7 +27,7 @@ def interrupt(process: "subprocess.Popen[bytes]", after: float) -> Ran:
     return Ran(-signal.SIGINT if is_early else process.returncode, out.decode(), err.decode())
 
 
-def wait_for_end(process: "subprocess.Popen[bytes]") -> tuple[bytes, bytes]:
+def wait_for_end(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
     """Return what a command has printed; press Ctrl-C again if Python has lost it before it read our code."""
     try:
         return process.communicate(timeout=LOST_AFTER)

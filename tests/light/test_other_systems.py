@@ -30,7 +30,7 @@ node.cli.platforms.sys = type("Windows", (), {"platform": "win32"})
 """
 
 
-def run(folder: Path, code: str, *words: str) -> "subprocess.CompletedProcess[str]":
+def run(folder: Path, code: str, *words: str) -> subprocess.CompletedProcess[str]:
     argv = [sys.executable, "-c", WITHOUT_UNIX + code, *words]
     variables = {"PATH": os.defpath, "HOME": str(folder)}
     return subprocess.run(argv, cwd=folder, env=variables, capture_output=True, text=True, check=False, timeout=60)
@@ -42,7 +42,7 @@ def test_every_command_for_clients_can_be_imported(tmp_path: Path) -> None:
 
 
 def test_project_is_deployed_and_commands_for_hosts_are_refused(cluster: LightCluster, tmp_path: Path) -> None:
-    def node(*words: str) -> "subprocess.CompletedProcess[str]":
+    def node(*words: str) -> subprocess.CompletedProcess[str]:
         return run(tmp_path, "node.cli.main()", *words)
 
     assert node("--version").stdout.startswith("Corral ")

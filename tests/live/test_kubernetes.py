@@ -108,7 +108,7 @@ class Kube:
 
     def run(
         self, *words: str, who: str = "owner", text: str = "", check: bool = True
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         argv = ["kubectl", f"--kubeconfig=/etc/{who}.conf", "--cache-dir=/run/kubectl", *words]
         return self.cluster.lab.exec("h1", argv, input=text, check=check, timeout=SLOW)
 

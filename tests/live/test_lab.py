@@ -48,7 +48,7 @@ def _healed(request: pytest.FixtureRequest) -> Iterator[None]:
         request.getfixturevalue("lab").heal()
 
 
-def command(*arguments: str, feed: str = "") -> "subprocess.CompletedProcess[str]":
+def command(*arguments: str, feed: str = "") -> subprocess.CompletedProcess[str]:
     argv = [str(REPO / "scripts" / "lab"), "--name", lab_name("selftest"), *arguments]
     return subprocess.run(argv, input=feed, capture_output=True, text=True, check=False)
 

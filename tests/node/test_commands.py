@@ -25,7 +25,7 @@ def is_readable(entry: bytes, stack: int = 0) -> bool:
         return is_readable(entry, stack - 1)
     try:
         decode_proposal(entry)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return False
     return True
 

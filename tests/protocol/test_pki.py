@@ -191,7 +191,7 @@ def test_a_flipped_byte_never_keeps_a_certificate_valid(position: int, flip: int
     try:
         altered = pki.certificate_from_der(bytes(der))
         pki.verify_issued_by(altered, CA)
-    except (AuthenticityError, DecodeError):
+    except AuthenticityError, DecodeError:
         return
     # The one byte that may change is how many bits of the signature's last byte count, where those are zero.
     assert altered.tbs_certificate_bytes == certificate.tbs_certificate_bytes

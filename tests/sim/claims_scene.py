@@ -57,13 +57,13 @@ class DrainingEngine(FillingEngine):
 class FenceableHost(MovingHost):
     """A host that also has a fence, and reports on its volume tasks."""
 
-    story: "ClaimsStory"
+    story: ClaimsStory
     has_state = True
     refused_at = inf
     """When a peer told it that it was removed."""
     engine: DrainingEngine
 
-    def __init__(self, story: "ClaimsStory", number: int) -> None:
+    def __init__(self, story: ClaimsStory, number: int) -> None:
         super().__init__(story, number)
         self.engine = DrainingEngine(now_ms)
 

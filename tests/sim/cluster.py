@@ -172,7 +172,7 @@ class SimHost:
 class Cluster:
     """The hosts, the network between them, and a record of what happened."""
 
-    def __init__(self, seed: int, nursery: trio.Nursery, watch: "Watcher", folder: Path) -> None:
+    def __init__(self, seed: int, nursery: trio.Nursery, watch: Watcher, folder: Path) -> None:
         self.seed = seed
         self.folder = folder
         self.raft_watch = RaftWatch(watch.require)

@@ -6,7 +6,6 @@ What they were promised goes to the checker.
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from random import Random
-from typing import TypeVar
 
 import trio
 
@@ -25,8 +24,6 @@ from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, RefusedError
 from node.ports import Unavailable
 from tests.sim.cluster import Cluster, Life, SimHost
 from tests.sim.cluster_check import Checker, Wanted
-
-T = TypeVar("T")
 
 ATTEMPTS = 20
 FIRST_PORT = 7000
@@ -79,7 +76,7 @@ async def wait_barrier_at(host: SimHost, timeout: float) -> bool:
     return await _ask(life, wait) is not None and host.life is life
 
 
-async def _ask(life: Life, act: Callable[[], Awaitable[T]]) -> T | None:
+async def _ask[T](life: Life, act: Callable[[], Awaitable[T]]) -> T | None:
     answers = list[T | RefusedError]()
 
     async def give_up(scope: trio.CancelScope) -> None:

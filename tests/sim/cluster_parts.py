@@ -277,7 +277,7 @@ class Port:
     on_lost: Callable[[NodeId], None]
     handlers: dict[int, RpcHandler]
     datagrams: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]]
-    pace: "Pace"
+    pace: Pace
 
 
 @dataclass(eq=False)

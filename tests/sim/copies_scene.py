@@ -54,7 +54,7 @@ class CopiesError(Exception):
 class Machine:
     """A machine with a data folder, and its daemon while it is on; also what the claims see of consensus and link."""
 
-    world: "CopiesStory"
+    world: CopiesStory
     node: NodeId
     address: str
     side: int = 0

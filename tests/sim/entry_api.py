@@ -31,7 +31,7 @@ LABELS: tuple[dict[str, str], ...] = (
 class ApiUsers:
     """Browsers and programs."""
 
-    def __init__(self, story: "EntryStory") -> None:
+    def __init__(self, story: EntryStory) -> None:
         self._story, self._rng = story, story.rng
 
     async def certify(self) -> None:
@@ -39,12 +39,12 @@ class ApiUsers:
         if up := self._story.up():
             self._story.nursery.start_soon(self._certify, self._rng.choice(up))
 
-    async def _certify(self, host: "Host") -> None:
+    async def _certify(self, host: Host) -> None:
         with suppress(LinkDownError, RequestFailedError, Unavailable, ProtocolError):
             signed = await host.renewal.request_certificate(RenewalRequest(new_csr(host.node, new_key()), for_api=True))
             self._look_at(host, signed)
 
-    def _look_at(self, host: "Host", signed: bytes) -> None:
+    def _look_at(self, host: Host, signed: bytes) -> None:
         require, name = self._story.check.require, host.identity.name
         certificate = certificate_from_der(signed)
         rows = self._story.world.council.state.hosts.values()

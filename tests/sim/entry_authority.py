@@ -32,7 +32,7 @@ STEPS = 15
 class CaStory:
     """It begins with a cluster in which nothing is wrong but certificates that have ended."""
 
-    def __init__(self, story: "EntryStory") -> None:
+    def __init__(self, story: EntryStory) -> None:
         self.story, self.check, self.council, self.rng = story, story.check, story.world.council, story.rng
         self._old_ca, self._old_key = story.ca, story.check.ca_key
 

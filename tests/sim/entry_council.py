@@ -102,7 +102,7 @@ class Seat:
         return self.is_leader
 
     @property
-    def raft(self) -> "Seat":
+    def raft(self) -> Seat:
         return self
 
     @property

@@ -67,7 +67,7 @@ PATIENCE = 10
 class Newcomers:
     """All who try."""
 
-    def __init__(self, story: "EntryStory") -> None:
+    def __init__(self, story: EntryStory) -> None:
         self._story, self._rng = story, story.rng
         self._count = 1
 

@@ -213,7 +213,7 @@ class EntryStory:
         for host in self.rng.sample(self.up(), len(self.up())):
             try:
                 await host.seat.submit(command)
-            except (RefusedError, Unavailable):
+            except RefusedError, Unavailable:
                 continue
             return True
         return False
@@ -373,7 +373,7 @@ class EntryStory:
         asked_at = trio.current_time()
         try:
             decode_index(await one.link.request(other.node, Kind.READ_INDEX, b"", timeout=3.0))
-        except (LinkDownError, RequestFailedError):
+        except LinkDownError, RequestFailedError:
             return False
         is_out = self._removed_at.get(one.node, inf) + NOTICED < asked_at
         self.check.require(not is_out, f"{one.identity.name} was removed and is answered")

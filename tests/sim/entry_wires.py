@@ -48,10 +48,10 @@ class Trust:
 class Doorkeeper(Protocol):
     """Whoever answers at an address."""
 
-    papers: "Papers"
+    papers: Papers
     name: str
 
-    def take(self, channel: "Channel", address: str) -> None: ...
+    def take(self, channel: Channel, address: str) -> None: ...
 
 
 class Papers(Trust):
@@ -78,7 +78,7 @@ class Channel:
 
     is_clear = True
 
-    def __init__(self, wires: "Wires", ends: frozenset[str], theirs: Certificate | None) -> None:
+    def __init__(self, wires: Wires, ends: frozenset[str], theirs: Certificate | None) -> None:
         self._wires, self.ends = wires, ends
         self._theirs = theirs
         self._arriving_at = 0.0
@@ -130,7 +130,7 @@ class Channel:
 class EntryLink(Link):
     """The production link, its connections made by `Wires`."""
 
-    wires: "Wires"
+    wires: Wires
     papers: Papers
     name: str
 

@@ -54,7 +54,7 @@ class Operation:
 class Call:
     """An operation under way; exactly one of `ok` and `fail` is told, or neither if no answer comes."""
 
-    history: "History"
+    history: History
     number: int
 
     def ok(self, result: Hashable, *, now: float, note: str = "") -> None:

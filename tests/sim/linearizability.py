@@ -204,7 +204,7 @@ class _Search:
     seen: set[_Node] = field(default_factory=set)
 
     @classmethod
-    def of(cls, operations: Sequence[Operation], model: Model) -> "_Search":
+    def of(cls, operations: Sequence[Operation], model: Model) -> _Search:
         told = sorted(
             [(each.called_at, False, index) for index, each in enumerate(operations)]
             # Of a call and a return at the same moment the call is first: they overlap.

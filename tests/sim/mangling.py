@@ -27,7 +27,7 @@ def mangle(data: bytes, rng: Random) -> bytes:
         case _:
             try:
                 record = msgpack.unpackb(data, strict_map_key=False)
-            except (ValueError, msgpack.UnpackException):
+            except ValueError, msgpack.UnpackException:
                 return data[::-1]
             return bytes(msgpack.packb(_with_odd_value(record, own)))
 

@@ -64,7 +64,7 @@ class FillingEngine(MemoryEngine):
 class MovingHost:
     """A host: its engine, and its daemon with a replica of the story's log."""
 
-    def __init__(self, story: "MovesStory", number: int) -> None:
+    def __init__(self, story: MovesStory, number: int) -> None:
         self.story, self.id, self.engine = story, number, FillingEngine(now_ms)
         self.applied, self.is_cut = 0, False
         self.daemon: trio.Nursery | None = None

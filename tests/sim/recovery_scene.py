@@ -53,7 +53,7 @@ def writes_in(state: State) -> frozenset[str]:
 class RecoveringHost:
     """A host with its disk, and its daemon while it is on; also that daemon's peer link and gossip."""
 
-    world: "RecoveryStory"
+    world: RecoveryStory
     name: str
     node: NodeId
     disk: SimDisk
@@ -72,7 +72,7 @@ class RecoveringHost:
     def state(self) -> State | None:
         return self.consensus.state if self.consensus is not None and self.consensus.has_state else None
 
-    def reaches(self, other: "RecoveringHost") -> bool:
+    def reaches(self, other: RecoveringHost) -> bool:
         return self.side == other.side and self.consensus is not None and other.consensus is not None
 
     def kill(self) -> None:
@@ -80,7 +80,7 @@ class RecoveringHost:
         if self.tasks is not None:
             self.tasks.cancel_scope.cancel()
 
-    def refusal_of(self, other: "RecoveringHost") -> str | None:
+    def refusal_of(self, other: RecoveringHost) -> str | None:
         return None if self.state is None else explain_given_up(self.state, other.node)
 
     def members(self) -> Mapping[NodeId, MemberView]:

@@ -216,7 +216,7 @@ class Run:
     async def hand_over(self) -> None:
         try:
             await self._consensus.transfer_leadership()
-        except (RefusedError, Unavailable):
+        except RefusedError, Unavailable:
             return
 
     async def greet(self, node: str) -> Answer:

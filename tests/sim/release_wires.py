@@ -27,13 +27,13 @@ class Wire:
     is_brief: bool = False
     """Whether it is made for one question."""
     is_clear: bool = True
-    _other: "Wire | None" = None
+    _other: Wire | None = None
     _coming: deque[tuple[float, bytes]] = field(default_factory=deque)
     """When each piece is there, and what it is; an empty one is the end."""
     _arrived: trio.Event = field(default_factory=trio.Event)
     _is_closed: bool = False
 
-    def join(self, other: "Wire") -> None:
+    def join(self, other: Wire) -> None:
         self._other, other._other = other, self
 
     def write(self, data: bytes) -> bool:

@@ -6,7 +6,7 @@ anything out.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -27,12 +27,11 @@ CONFUSED = 0.2
 """Chance that a fitted command gets one senseless field."""
 PEM = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 
-T = TypeVar("T")
 Choices = Iterator[tuple[type[c.Command], dict[str, Any]]]
 """Types of commands that the state may accept now, each with the fields that must fit it."""
 
 
-def _live(table: Mapping[int, T]) -> list[T]:
+def _live[T](table: Mapping[int, T]) -> list[T]:
     return [row for row in table.values() if getattr(row, "removed", None) is None]
 
 

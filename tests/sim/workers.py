@@ -84,7 +84,7 @@ class Crew:
         self._threads = ThreadPoolExecutor(size)
         self._all: list[Worker] = []
 
-    def __enter__(self) -> "Crew":
+    def __enter__(self) -> Crew:
         return self
 
     def __exit__(self, *_: object) -> None:

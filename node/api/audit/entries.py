@@ -114,7 +114,7 @@ def entry_of(
 def _object(body: bytes) -> Mapping[str, Any]:
     try:
         value = msgspec.json.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError):  # A file, or an empty body.
+    except msgspec.DecodeError, UnicodeDecodeError:  # A file, or an empty body.
         return {}
     return value if isinstance(value, dict) else {}
 

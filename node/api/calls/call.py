@@ -162,7 +162,7 @@ class Call:
     node: NodeContext
     ticket: Mapping[str, Any] | None = None
     """The claims of the ticket that opened a websocket; then the caller is anonymous."""
-    again: Callable[[], "Call"] | None = None
+    again: Callable[[], Call] | None = None
     """For websockets: builds a fresh `Call` with the current state; raises ApiError if the caller lost access."""
     log_index: int = 0
     """The last entry of the Raft log that `state` includes."""

@@ -32,5 +32,5 @@ def parse_date(value: Any) -> int | None:
         moment = datetime.fromisoformat(value)
         # Years near the limits have no timestamp in some time zones.
         return int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

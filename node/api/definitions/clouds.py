@@ -5,7 +5,7 @@ Cloud credentials ("keys") are tested before they are stored: with wrong ones a 
 
 import shlex
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
@@ -46,7 +46,6 @@ from node.model.secret_purposes import cloud_purpose
 from node.state.tables.clouds import host_of_machine
 from protocol.join import JoinLabels
 
-T = TypeVar("T")
 MAX_LABEL_CHARS = 4096
 """Most characters of all labels together, shell-quoted: EC2 takes 16 KB of user data."""
 _ENGINE = "Docker is installed from the image's distribution, with its defaults"
@@ -97,7 +96,7 @@ def _read(call: Call, data: Input) -> tuple[str, CloudSettings]:
     return driver, _settings(driver, given)
 
 
-async def _call_cloud(call: Call, driver: str, settings: CloudSettings, operation: Callable[[Cloud], T]) -> T:
+async def _call_cloud[T](call: Call, driver: str, settings: CloudSettings, operation: Callable[[Cloud], T]) -> T:
     try:
         answer: T = await call.node.clouds.ask(driver, settings, operation)
     except CloudError as error:

@@ -244,7 +244,7 @@ class Definition:
     """A hint added to the error for callers whose role may not use this type."""
     later: str | None = None
     """The reason that a client is given when an HTTP method is refused on this type; it forbids nothing by itself."""
-    may_create: "Callable[[Call], bool] | None" = None
+    may_create: Callable[[Call], bool] | None = None
     """Whether the schema offers POST to a caller whose role allows it. `create` must refuse the others itself."""
     is_ephemeral: bool = False
     """Whether its rows exist only for one response, and have neither id nor URL."""

@@ -28,7 +28,7 @@ def _plane_of(call: Call, row: Environment) -> ControlPlane:
     return plane
 
 
-async def _plan(call: Call, row: Environment, data: Input) -> "EtcdRecoveryPlan":
+async def _plan(call: Call, row: Environment, data: Input) -> EtcdRecoveryPlan:
     # Imported late: most clusters have no Kubernetes.
     from node.capabilities.orchestrators.kubernetes.recovery_plan import AskEtcd, EtcdReport, plan_etcd_recovery
     from node.capabilities.orchestrators.kubernetes.snapshots import list_snapshots
@@ -61,7 +61,7 @@ def _recover(call: Call, row: Environment, data: Input) -> Deferred:
     return as_planned
 
 
-def _values(call: Call, plan: "EtcdRecoveryPlan") -> Values:
+def _values(call: Call, plan: EtcdRecoveryPlan) -> Values:
     from node.capabilities.orchestrators.kubernetes.recovery_plan import taken_at
 
     return {

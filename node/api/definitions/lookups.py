@@ -55,7 +55,7 @@ def _values(call: Call, result: _Result) -> Values:
 async def _look_up(call: Call, row: Container, data: Input) -> _Result:
     try:
         query = base64.b64decode(data["query"], validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise ApiError("InvalidFormat", "expected a DNS message in base64", field="query") from None
     if not 12 < len(query) <= MAX_QUERY_BYTES:
         raise ApiError("InvalidFormat", f"expected a DNS message of at most {MAX_QUERY_BYTES} bytes", field="query")

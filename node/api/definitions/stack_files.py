@@ -145,7 +145,7 @@ def _plan(
     start: bool,
     *,
     is_release: bool = False,
-) -> "_Plan":
+) -> _Plan:
     """Return the project, the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
@@ -195,7 +195,7 @@ def _other_domains(state: State, environment_id: int, own: Collection[int]) -> s
     return {source for _, row, source in published_domains(state) if row.id in others}
 
 
-def _refusal(error: "PlanError") -> ApiError:
+def _refusal(error: PlanError) -> ApiError:
     if error.reason == "no service":
         detail = f"{DOCKER_FILE}: service {error.name[:63]} needs an image"
         return ApiError("MissingRequired", detail, field="dockerCompose")
@@ -280,7 +280,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input, *, is_release: b
 
 
 def _check_reused_inputs(
-    state: State, row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["PlanEntry"]
+    state: State, row: Stack, data: Input, rows: Sequence[Service], plan: Sequence[PlanEntry]
 ) -> None:
     """Refuse an upgrade that first grants host privileges or a protected volume if it reuses stored files or variables.
 
@@ -326,7 +326,7 @@ def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:
         return False
 
 
-def _created(call: Call, plan: Sequence["PlanEntry"]) -> Iterator[StackService]:
+def _created(call: Call, plan: Sequence[PlanEntry]) -> Iterator[StackService]:
     for each in plan:
         if each.wanted and "create" in each.steps:
             fields = msgspec.structs.asdict(each.wanted.config)
@@ -335,9 +335,7 @@ def _created(call: Call, plan: Sequence["PlanEntry"]) -> Iterator[StackService]:
             yield StackService(uuid=call.new_uuid(), pace=pace, **fields)
 
 
-def _changes(
-    plan: Sequence["PlanEntry"], ids: dict[str, int], abandon: bool
-) -> Iterator[UpdateService | UpgradeService]:
+def _changes(plan: Sequence[PlanEntry], ids: dict[str, int], abandon: bool) -> Iterator[UpdateService | UpgradeService]:
     for each in plan:
         if each.wanted and "create" not in each.steps:
             id_, config, pace = ids[each.name.lower()], each.wanted.config, asdict(each.wanted.strategy)
@@ -351,12 +349,12 @@ def _changes(
                 yield UpdateService(id=id_, **fields)
 
 
-def _links(plan: Sequence["PlanEntry"]) -> StackLinks:
+def _links(plan: Sequence[PlanEntry]) -> StackLinks:
     """Return the links of all services, unchanged ones too: the keys tell a dry run which services the files have."""
     return {each.name: tuple((one.alias, one.target) for one in each.wanted.links) for each in plan if each.wanted}
 
 
-def _routes(plan: Sequence["PlanEntry"]) -> dict[str, StackRoutes]:
+def _routes(plan: Sequence[PlanEntry]) -> dict[str, StackRoutes]:
     """Return each balancer's routes.  Port rules follow the steps that set its configuration, which has none."""
     return {
         each.name: StackRoutes(

@@ -22,7 +22,7 @@ QUERY_TIMEOUT = 35.0
 _STATES = frozenset({"active"})
 
 
-async def _plan(call: Call, row: Environment, data: Input) -> "SwarmRecovery":
+async def _plan(call: Call, row: Environment, data: Input) -> SwarmRecovery:
     # Imported late: most clusters have no swarm.
     from node.capabilities.orchestrators.swarm.membership import hosts_of
     from node.capabilities.orchestrators.swarm.model import AskSurvival, SurvivalReport
@@ -49,7 +49,7 @@ def _recover(call: Call, row: Environment, data: Input) -> Deferred:
     return as_planned
 
 
-def _values(call: Call, plan: "SwarmRecovery") -> Values:
+def _values(call: Call, plan: SwarmRecovery) -> Values:
     founder = {"hostId": format_id("host", plan.founder.id), "hostName": plan.founder.name}
     return {**founder, "empty": plan.is_empty, "silent": [each.name for each in plan.silent]}
 

@@ -26,8 +26,8 @@ def _uses_swarm(call: Call) -> bool:
 
 
 async def _call_manager(
-    call: Call, verb: "StackVerb", name: str | None = None, data: Input | None = None
-) -> Sequence["SwarmStack"]:
+    call: Call, verb: StackVerb, name: str | None = None, data: Input | None = None
+) -> Sequence[SwarmStack]:
     """Send a stack request to a manager.  All hosts pick the same one, which serializes the changes of a stack."""
     # Imported late: most clusters have no Swarm.
     from node.capabilities.orchestrators.swarm.stack_messages import NAME, StackRequest, StackResponse
@@ -55,24 +55,24 @@ async def _call_manager(
     return answer.stacks
 
 
-async def _fetch(call: Call) -> Sequence["SwarmStack"]:
+async def _fetch(call: Call) -> Sequence[SwarmStack]:
     return sorted(await _call_manager(call, "list"), key=lambda each: each.name) if _uses_swarm(call) else ()
 
 
-def _change(call: Call, verb: "StackVerb", name: str, data: Input | None = None) -> Effect:
-    async def run() -> "SwarmStack":
+def _change(call: Call, verb: StackVerb, name: str, data: Input | None = None) -> Effect:
+    async def run() -> SwarmStack:
         return (await _call_manager(call, verb, name, data))[0]
 
     return Effect(run)
 
 
-def _update(call: Call, row: "SwarmStack", data: Input) -> Effect:
+def _update(call: Call, row: SwarmStack, data: Input) -> Effect:
     if "templates" not in data:
         raise ApiError("MissingRequired", "the files of a stack are not kept: send them again", field="templates")
     return _change(call, "update", row.name, data)
 
 
-def _values(call: Call, row: "SwarmStack") -> Values:
+def _values(call: Call, row: SwarmStack) -> Values:
     return {
         "accountId": format_id("project", call.scope),
         "externalId": row.external_id or None,

@@ -45,7 +45,7 @@ class _TableIndex:
 class Index:
     """Cached lookups in one immutable version of the cluster state; each new version needs a new Index."""
 
-    def __init__(self, state: State, other: "Index | None" = None) -> None:
+    def __init__(self, state: State, other: Index | None = None) -> None:
         """Index `state`, reusing the lookups of `other` for the tables that both states share."""
         self.state = state
         self.version = object()

@@ -180,7 +180,7 @@ def build_document() -> Json:
     }
 
 
-def _add_own_parameters(operation: Json, schemas: "_Schemas") -> None:
+def _add_own_parameters(operation: Json, schemas: _Schemas) -> None:
     own = _OWN_PARAMETERS.get(operation["operationId"], ())
     operation["parameters"] += own
     if _PLAN[0] in own:

@@ -69,7 +69,7 @@ def render(
     if only is not None and REVISION in only:
         resource[REVISION] = _revision(call, definition, values)
     columns = _columns(definition.id, role, only)
-    resource.update(zip(columns.names, map(values.get, columns.sources, columns.defaults), strict=True))
+    resource.update(zip(columns.names, map(values.get, columns.sources, columns.defaults, strict=True), strict=True))
     for name in columns.dates:
         if isinstance(value := resource[name], int):
             resource[name] = format_time(value)

@@ -122,7 +122,7 @@ class OrchestratorProxy:
                     break
         scope.cancel()
 
-    async def _try_hosts(self, transfer: "_Transfer", hosts: list[Host]) -> ApiError | None:
+    async def _try_hosts(self, transfer: _Transfer, hosts: list[Host]) -> ApiError | None:
         """Pass the request to the first host that connects; never to a second, since it may have taken effect."""
         name, reasons = transfer.proxied.target.name, []
         for host in hosts:

@@ -249,7 +249,7 @@ def render_specs(content: bytes) -> bytes:
     """
     try:
         body = msgspec.json.encode(_without_settings(msgspec.json.decode(content)))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidMessage("its answer is no JSON") from None
     own = [("Content-Type", "application/json"), ("Content-Length", str(len(body))), ("Cache-Control", "no-store")]
     return render_head(200, [*own, *_SANDBOX_HEADERS, ("Connection", "close")]) + body

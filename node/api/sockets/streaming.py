@@ -300,7 +300,7 @@ class _StreamHandlers:
                 nursery.cancel_scope.cancel()
         except* StreamFailed as errors:
             ended = Ended(error=str(first_error(errors)))
-        except* (SocketClosed, StreamClosed):
+        except* SocketClosed, StreamClosed:
             ended = Ended()
         if ended is not None and ended.error:
             await socket.close(BROKEN, ended.error)
@@ -396,7 +396,7 @@ async def _pass_input(socket: Socket, stream: StreamEnd, scope: trio.CancelScope
             data = base64.b64decode(text, validate=True)
             for at in range(0, len(data), INPUT_BYTES):
                 await stream.send(Input(data[at : at + INPUT_BYTES]))
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         await socket.close(1007, "what a command reads comes in base64")
     except StreamClosed:
         return  # The other direction reports the end.

@@ -50,7 +50,7 @@ def settings_of(kind: ProviderKind, settings: str) -> Any:
     """
     try:
         return msgspec.json.decode(settings, type=KINDS[kind].settings)
-    except (msgspec.MsgspecError, ProviderError, UnicodeError):
+    except msgspec.MsgspecError, ProviderError, UnicodeError:
         return None
 
 

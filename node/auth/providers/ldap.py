@@ -221,7 +221,7 @@ class _LdapProvider(ABC):
                 return self._identity(kind, entry) if entry else None
         return None
 
-    def _connect(self) -> "AbstractContextManager[LdapConnection]":
+    def _connect(self) -> AbstractContextManager[LdapConnection]:
         from node.auth.providers.ldap_connection import connect
 
         settings = self._settings
@@ -233,18 +233,18 @@ class _LdapProvider(ABC):
             (self._service_account(), self._secret),
         )
 
-    def _entries(self, connection: "LdapConnection", kind: _EntryKind, filter: str, limit: int) -> "list[LdapEntry]":
+    def _entries(self, connection: LdapConnection, kind: _EntryKind, filter: str, limit: int) -> list[LdapEntry]:
         attributes = sorted({self.ID, kind.login, kind.name, *kind.further} - {""})
         return connection.search(self._settings.domain, f"(&{kind.filter}({kind.login}=*){filter})", attributes, limit)
 
-    def _by_id(self, connection: "LdapConnection", kind: _EntryKind, id: str) -> "LdapEntry | None":
+    def _by_id(self, connection: LdapConnection, kind: _EntryKind, id: str) -> LdapEntry | None:
         try:
             value = self._encode_id(UUID(id))
         except ValueError:
             return None
         return next(iter(self._entries(connection, kind, equals(self.ID, value), 1)), None)
 
-    def _entry_of(self, connection: "LdapConnection", values: Mapping[str, str]) -> "LdapEntry":
+    def _entry_of(self, connection: LdapConnection, values: Mapping[str, str]) -> LdapEntry:
         names = "".join(equals(attribute, value) for attribute, value in values.items())
         entries = self._entries(connection, self._users, f"(|{names})", 2)
         if len(entries) > 1:
@@ -256,7 +256,7 @@ class _LdapProvider(ABC):
         self._require_users(connection)
         raise LoginRefused(f"nobody below {self._settings.domain} has this {self._users.login}")
 
-    def _require_users(self, connection: "LdapConnection") -> None:
+    def _require_users(self, connection: LdapConnection) -> None:
         """Raise ProviderError if the search finds no users at all; only otherwise does a miss prove absence."""
         entries = self._entries(connection, self._users, f"({self.ID}=*)", 1)
         if not entries:
@@ -268,15 +268,15 @@ class _LdapProvider(ABC):
             )
         self._identity(self._users, entries[0])
 
-    def _identity(self, kind: _EntryKind, entry: "LdapEntry") -> ProviderIdentity:
+    def _identity(self, kind: _EntryKind, entry: LdapEntry) -> ProviderIdentity:
         try:
             id = self._decode_id(entry.values[self.ID.lower()][0])
-        except (LookupError, ValueError):
+        except LookupError, ValueError:
             raise _unreadable(entry, self.ID) from None
         login = entry.text(kind.login)
         return ProviderIdentity(kind.type, str(id), login, entry.text(kind.name) or login)
 
-    def _person(self, connection: "LdapConnection", entry: "LdapEntry") -> ProviderUser:
+    def _person(self, connection: LdapConnection, entry: LdapEntry) -> ProviderUser:
         if self._is_disabled(entry) or self._has_ended(entry, time.time()):
             raise LoginRefused(f"the account {entry.dn} is disabled, locked or expired")
         filter = self._membership(connection, entry)
@@ -284,7 +284,7 @@ class _LdapProvider(ABC):
         groups = sorted((self._identity(self._groups, group) for group in entries), key=lambda group: group.id)
         return ProviderUser(self._identity(self._users, entry), tuple(groups))
 
-    def _is_disabled(self, entry: "LdapEntry") -> bool:
+    def _is_disabled(self, entry: LdapEntry) -> bool:
         attribute, mask = self._settings.user_enabled_attribute, self._settings.user_disabled_bit_mask
         if mask:
             return bool(entry.number(attribute) & mask)
@@ -304,18 +304,18 @@ class _LdapProvider(ABC):
         return UUID(value.decode())
 
     @abstractmethod
-    def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
+    def _has_ended(self, entry: LdapEntry, now: float) -> bool:
         """Whether the account has expired or is permanently locked.
 
         A lockout after wrong passwords does not count, since anybody can cause one; the bind enforces it.
         """
 
     @abstractmethod
-    def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
+    def _membership(self, connection: LdapConnection, entry: LdapEntry) -> str:
         """Return concatenated filters that, joined by OR, match the user's groups."""
 
 
-def _unreadable(entry: "LdapEntry", attribute: str) -> ProviderError:
+def _unreadable(entry: LdapEntry, attribute: str) -> ProviderError:
     return ProviderError("search", f"{entry.dn} shows no {attribute}: let the service account read it")
 
 
@@ -326,14 +326,14 @@ class OpenLdap(_LdapProvider):
     ID = "entryUUID"
     ATTRIBUTES = ("uid", "shadowExpire", "pwdAccountLockedTime", "pwdEndTime")
 
-    def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
+    def _has_ended(self, entry: LdapEntry, now: float) -> bool:
         return (
             entry.text("pwdAccountLockedTime") == "000001010000Z"
             or 0 < entry.number("shadowExpire") * 86400 <= now
             or "" < entry.text("pwdEndTime") <= time.strftime("%Y%m%d%H%M%SZ", time.gmtime(now))
         )
 
-    def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
+    def _membership(self, connection: LdapConnection, entry: LdapEntry) -> str:
         of_group, of_person = self._settings.group_member_mapping_attribute, self._settings.user_member_attribute
         members = entry.texts("uid") if of_group.lower() == "memberuid" else [entry.dn]
         filters = [equals(of_group, member) for member in members if of_group]
@@ -367,12 +367,12 @@ class ActiveDirectory(_LdapProvider):
     def _decode_id(self, value: bytes) -> UUID:
         return UUID(bytes_le=value)
 
-    def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
+    def _has_ended(self, entry: LdapEntry, now: float) -> bool:
         if (attribute := self._settings.user_enabled_attribute) and not entry.text(attribute):
             raise _unreadable(entry, attribute)
         return 0 < entry.number("accountExpires") <= (now + _SECONDS_FROM_1601_TO_1970) * 10_000_000
 
-    def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
+    def _membership(self, connection: LdapConnection, entry: LdapEntry) -> str:
         filters = equals(_IN_CHAIN, entry.dn)
         # The primary group does not list its members.  Its SID is the person's with another last part.
         for sid in entry.values.get("objectsid", ()):

@@ -178,7 +178,7 @@ def connect(
     """
     try:
         context = client_context(authority or None)
-    except (ssl.SSLError, TypeError, ValueError):
+    except ssl.SSLError, TypeError, ValueError:
         raise ProviderError("certificate", "certificateAuthority is no certificate: give it in PEM") from None
     errors = []
     for host, port in addresses:

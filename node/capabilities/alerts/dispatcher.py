@@ -76,7 +76,7 @@ class AlertSender:
             raise DeliveryError("its URL is lost with the cluster's key: remove the receiver, and add it again")
         try:
             to = msgspec.json.decode(self.secrets.open(row.secret, row.secret_purpose), type=Destination)
-        except (AuthenticityError, msgspec.DecodeError):
+        except AuthenticityError, msgspec.DecodeError:
             raise DeliveryError("this host cannot read its URL yet: try again shortly") from None
         cluster = self.secrets.replica.state.cluster.id
         await self._run((row.scope, row.is_by_admin), _deliver, to, row.format, message, cluster)

@@ -83,6 +83,6 @@ class HaproxyFiles:
         try:
             private = open_key(self.seal_private, state.environment_keys[certificate.secret.key_id])
             key = open_bytes(private, certificate.secret, certificate.purpose)
-        except (AuthenticityError, KeyError):
+        except AuthenticityError, KeyError:
             raise EngineError("failed", "this host cannot read a certificate yet; another gives it the key") from None
         return f"{certificate.chain.strip()}\n".encode() + key + b"\n"

@@ -46,10 +46,10 @@ POLL_INTERVAL = 0.25
 @dataclass(slots=True, eq=False)
 class _OwnBalancer:
     row: Container
-    haproxy: "Haproxy"
+    haproxy: Haproxy
     wakeup: Wakeup = field(default_factory=Wakeup)
     task: trio.CancelScope | None = None
-    handover: "Ipv6Handover | None" = None
+    handover: Ipv6Handover | None = None
     ipv6_problem: str | None = None
     verdict: ConfigVerdict | None = None
 
@@ -83,7 +83,7 @@ class Balancers:
     offload: Offload = trio.to_thread.run_sync
     wakeup: Wakeup = field(default_factory=Wakeup)
     _own: dict[str, _OwnBalancer] = field(default_factory=dict)
-    _finder: "TargetFinder | None" = None
+    _finder: TargetFinder | None = None
     _services: tuple[Mapping[int, Service], bool] = ({}, False)
     """The last table that was searched, and whether it has a balancer."""
     _kept: set[str] | None = None
@@ -253,7 +253,7 @@ class Balancers:
             self.on_problem()
         return wait
 
-    async def _plan(self, row: Container) -> "tuple[BalancerLayout, TargetFinder]":
+    async def _plan(self, row: Container) -> tuple[BalancerLayout, TargetFinder]:
         from node.capabilities.balancers.ipv6 import has_ipv6
         from node.capabilities.balancers.plan.layout import BalancerLayout, plan_layout
         from node.capabilities.balancers.plan.targets import TargetFinder

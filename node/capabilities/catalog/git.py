@@ -153,7 +153,7 @@ class Git:
             out.seek(0)
             return out.read(size)
 
-    def _start(self, words: tuple[str, ...], out: int, errors: int) -> "subprocess.Popen[bytes]":
+    def _start(self, words: tuple[str, ...], out: int, errors: int) -> subprocess.Popen[bytes]:
         try:
             return subprocess.Popen(
                 ["git", *words],
@@ -230,7 +230,7 @@ def _pin_addresses(job: FetchJob) -> dict[str, str]:
         if blocked:
             raise GitError(f"{blocked[0]} is a link-local or cloud metadata address, from which nothing is fetched")
         port = parts.port or (443 if parts.scheme == "https" else 80)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         if job.closed_networks is not None or job.ssh_key:
             raise GitError("check the name of the server") from None
         return {}  # Git reports the error itself, or a proxy knows the name.
@@ -292,7 +292,7 @@ def limit_process(limits: FetchLimits) -> None:
     signal.setitimer(signal.ITIMER_REAL, limits.timeout)
 
 
-def scratch_folder(parent: Path = SCRATCH_PARENT) -> "tempfile.TemporaryDirectory[str]":
+def scratch_folder(parent: Path = SCRATCH_PARENT) -> tempfile.TemporaryDirectory[str]:
     """Return a new temporary folder for `Git`, after deleting those that a SIGKILL or a power loss has left behind.
 
     They can hold a checkout of a private repository, or its deploy key.

@@ -87,7 +87,7 @@ class Catalogs:
     interval: float = REFRESH_INTERVAL
     """Seconds between two refreshes of a source."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
-    _opened: "dict[str, tuple[Path | None, OpenCatalog]]" = field(default_factory=dict)
+    _opened: dict[str, tuple[Path | None, OpenCatalog]] = field(default_factory=dict)
     _checked_at: dict[int, float] = field(default_factory=dict)
     _copying: trio.Lock = field(default_factory=trio.Lock)
     _fetching: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(FETCHES_AT_ONCE))
@@ -125,7 +125,7 @@ class Catalogs:
             with suppress(RefusedError, Unavailable):  # It was removed, or the next leader does it.
                 await self.refresh(name)
 
-    async def open(self, source_name: str) -> "OpenCatalog":
+    async def open(self, source_name: str) -> OpenCatalog:
         """Return a source's catalog, downloading its current copy from another host if necessary.
 
         If that fails, the newest copy on this host is used. Raises Unavailable if there is none, and RefusedError for

@@ -6,7 +6,7 @@ import re
 import ssl
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Protocol
 from urllib.parse import quote, urlencode, urlsplit
 
 import certifi
@@ -41,16 +41,13 @@ class _HasSettings(Protocol):
     def settings(self) -> CloudSettings: ...
 
 
-_D = TypeVar("_D", bound=_HasSettings)
-_P = ParamSpec("_P")
-_R = TypeVar("_R")
-
-
-def sanitize_errors(method: Callable[Concatenate[_D, _P], _R]) -> Callable[Concatenate[_D, _P], _R]:
+def sanitize_errors[D: _HasSettings, **P, R](
+    method: Callable[Concatenate[D, P], R],
+) -> Callable[Concatenate[D, P], R]:
     """Decorate a driver method to raise only CloudError, truncated and without the credentials that providers echo."""
 
     @functools.wraps(method)
-    def call(driver: _D, /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
+    def call(driver: D, /, *args: P.args, **kwargs: P.kwargs) -> R:
         try:
             return method(driver, *args, **kwargs)
         except CloudError as error:
@@ -112,7 +109,7 @@ def send_json(
         return msgspec.json.decode(body or b"{}")
     try:
         code, message = explain(msgspec.json.decode(body))
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         code, message = "", ""
     raise CloudResponseError(status, code, message)
 

@@ -46,7 +46,7 @@ CLAIM_MS = 60_000
 log = logging.getLogger("corral.machines")
 
 
-async def in_thread(work: Callable[[], T]) -> T:
+async def in_thread[T](work: Callable[[], T]) -> T:
     """Run a blocking call in a thread that is abandoned on cancellation. Callers must limit the number of threads."""
     return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1))
 

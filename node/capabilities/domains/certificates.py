@@ -260,7 +260,7 @@ def _public_of(certificate: x509.Certificate) -> bytes:
     return _der(certificate.public_key())
 
 
-def _der(key: "PublicKeyTypes") -> bytes:
+def _der(key: PublicKeyTypes) -> bytes:
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
@@ -284,7 +284,7 @@ def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bo
         return True  # The names match; clients will check the signature.
     except ValueError:
         return certificate.issuer == issuer.subject and _has_old_signature_of(certificate, issuer)
-    except (InvalidSignature, TypeError):
+    except InvalidSignature, TypeError:
         return False
     return True
 

@@ -10,7 +10,6 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -37,7 +36,6 @@ Fetch = Callable[[str], Awaitable[str | None]]
 It returns the image's id, or None if no host has the image. Raises EngineError.
 """
 
-T = TypeVar("T")
 
 log = logging.getLogger("corral.images")
 
@@ -132,7 +130,9 @@ def _fallback(step: Pull | Resolve) -> Login | None:
     return NO_LOGIN if step.spares_host_login else None
 
 
-async def _ask_registry(ask: Callable[[Login | None], Awaitable[T]], login: Login | None, fallback: Login | None) -> T:
+async def _ask_registry[T](
+    ask: Callable[[Login | None], Awaitable[T]], login: Login | None, fallback: Login | None
+) -> T:
     """Ask with the login and then with `fallback`: a registry that refuses a login refuses public images, too."""
     with trio.move_on_after(REGISTRY_TIMEOUT):
         if login is not None:

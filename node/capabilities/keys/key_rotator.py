@@ -180,7 +180,7 @@ class KeyRotator:
     def _offer_rotation(self, payload: bytes) -> None:
         try:
             self.keys.offer(msgspec.msgpack.decode(payload, type=KeyRotation))
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             raise DecodeError("expected a rotation of keys") from None
 
     def _encode_for(self, node: NodeId | None) -> bytes:

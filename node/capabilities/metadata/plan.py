@@ -142,7 +142,10 @@ def has_tree_changed(before: State, after: State, environment_id: int) -> Genera
         old, new = getattr(before, table), getattr(after, table)
         if old is new:
             continue
-        for key in (*compress(new, map(is_not, new.values(), map(old.get, new))), *(old.keys() - new.keys())):
+        for key in (
+            *compress(new, map(is_not, new.values(), map(old.get, new), strict=True)),
+            *(old.keys() - new.keys()),
+        ):
             yield
             if shown(before, old.get(key)) != shown(after, new.get(key)):
                 return True

@@ -5,7 +5,7 @@ Needs no leader. node.capabilities.monitoring.plan.examination picks the pairs a
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 import trio
@@ -30,8 +30,6 @@ PAIRS_SECONDS = 45.0
 ROUND_SECONDS = 55.0
 """Deadline for one round of requests to all hosts, however many do not respond."""
 
-T = TypeVar("T")
-
 
 class ExamineRequest(msgspec.Struct, frozen=True):
     """Asks a host to probe its network paths to `peers` or, if `peers` is empty, to check itself."""
@@ -53,7 +51,7 @@ class ExamineReply(msgspec.Struct, frozen=True):
 EXAMINE = Rpc(Kind.EXAMINE, msgpack_codec(ExamineRequest), msgpack_codec(ExamineReply))
 
 
-async def ask_all(hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
+async def ask_all[T](hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
     """Call `ask` for all hosts concurrently; return (results, reasons for failure), each by host id."""
     return await fan_out(hosts, ask, timeout=ROUND_SECONDS, concurrency=HOSTS_AT_ONCE)
 

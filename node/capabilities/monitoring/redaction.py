@@ -126,6 +126,6 @@ def redact_line(line: RecentLine, known: Collection[str]) -> str:
     values = tuple(_keep_known(each, known) if isinstance(each, str) else each for each in line.values)
     try:
         message = line.template % values if values else line.template
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         message = line.template
     return f"{line.head} {message}\n{line.trace}"

@@ -111,7 +111,7 @@ class Redeployer:
                     while not isinstance(message := await stream.receive(), Ended):
                         found = message.lines if isinstance(message, Lines) else ()
                         lines.extend(each.line[:MAX_LOG_LINE].decode(errors="replace") for each in found)
-        except* (StreamClosed, StreamFailed):
+        except* StreamClosed, StreamFailed:
             pass
         return tuple(lines)
 

@@ -185,7 +185,7 @@ def decode_backup(data: bytes, private: bytes) -> BackupContents:
         key = open_sealed(private, body[:box_bytes], context=_purpose(head).encode())
         plain = [open_stored((key,), each, context=b"%d/%d" % (at, len(chunks))) for at, each in enumerate(chunks)]
         return msgspec.msgpack.decode(zlib.decompress(b"".join(plain)), type=BackupContents)
-    except (AuthenticityError, zlib.error):
+    except AuthenticityError, zlib.error:
         raise BackupError("the file was changed after it was made") from None
     except msgspec.MsgspecError:
         raise BackupError(f"release {header.version} has made it, and this one cannot read it") from None
@@ -203,7 +203,7 @@ def _split(data: bytes) -> tuple[BackupHeader, bytes, bytes]:
     end = data.find(b"\n", start) + 1
     try:
         return msgspec.json.decode(data[start:end], type=BackupHeader), data[:end], data[end:-SUM_BYTES]
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise BackupError("its header cannot be read") from None
 
 

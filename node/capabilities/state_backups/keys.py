@@ -69,7 +69,7 @@ def reseal_for_recipient(request: KeyRequest, seal_private: bytes, rng: Random) 
         else:
             key = open_copy(seal_private, request.copy)
         return seal_text(request.recipient, key, _purpose(request.name), rng)
-    except (AuthenticityError, ValueError):
+    except AuthenticityError, ValueError:
         return b""
 
 

@@ -90,7 +90,7 @@ def open_backup(data: bytes, private: bytes) -> OpenedBackup:
         is_sound = all(public_of(keys[name]) == state.environment_keys[int(name)].public for name in keys.keys() - {CA})
         if CA in keys:
             is_sound &= key_from_pem(keys[CA]).public_key() == certificate_from_der(state.cluster.ca).public_key()
-    except (msgspec.MsgspecError, ProtocolError, KeyError, ValueError):
+    except msgspec.MsgspecError, ProtocolError, KeyError, ValueError:
         is_sound = False
     if not is_sound:
         raise BackupError(

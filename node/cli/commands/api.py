@@ -72,23 +72,23 @@ def _read_body(text: str | None) -> bytes | None:
         ) from None
 
 
-def _print_request(request: "httpx.Request") -> None:
+def _print_request(request: httpx.Request) -> None:
     url = _TOKEN.sub(r"\1(not shown)", str(request.url))
     click.echo(f"> {request.method} {url}", err=True)
     for name, value in request.headers.items():
         click.echo(f"> {name}: {'(not shown)' if name.lower() in _SECRET else value}", err=True)
 
 
-def _pretty(response: "httpx.Response") -> str:
+def _pretty(response: httpx.Response) -> str:
     try:
         return json.dumps(response.json(), indent=2)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return response.text
 
 
-def _reason(response: "httpx.Response") -> str:
+def _reason(response: httpx.Response) -> str:
     try:
         found = response.json()
         return str(found.get("detail") or found.get("code"))
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         return response.reason_phrase

@@ -145,5 +145,5 @@ def _fetch_verified(url: str, digest: str) -> str:
     try:
         info = json.loads(fetch_join_info(parse_url(url).base))
         return json.dumps({**info, "ca": read_authority(digest, lambda: str(info["ca"]))})
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         raise CliError(f"what answers at {url} is not a Corral node", try_="use the URL of a host's API") from None

@@ -1,7 +1,7 @@
 """`lb`: make, list, change and remove load balancers.  They are services: `service` stops, starts and restarts them."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -21,7 +21,6 @@ from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import GLOBAL_LABEL, Goal, is_global, open_upgrade, outcome_verb, wait_for
 
 Json = dict[str, Any]
-F = TypeVar("F", bound=Callable[..., Any])
 
 _COOKIE = {"cookie": "corral-lb", "mode": "insert", "indirect": True, "nocache": True}
 _ROLL_BACK_AFTER_MS = 300_000
@@ -39,7 +38,7 @@ def command() -> None:
     """Create, list, change and remove load balancers."""
 
 
-def _shared_options(func: F) -> F:
+def _shared_options[F: Callable[..., Any]](func: F) -> F:
     """The options of `create` and `update`."""
     certificates = "A certificate for https and tls; the first is for clients that name none of them."
     custom = "A line for this section of HAProxy's configuration; '' for none."

@@ -9,7 +9,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 import click
@@ -27,8 +27,6 @@ from node.cli.options import all_options, connection_options, list_options, outp
 from node.cli.output import Column, clean
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import ApiSession, Json, pass_session
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 TEMPLATES = "/v1-catalog/templates"
 SOURCES = "/v1/catalogsources"
@@ -163,7 +161,7 @@ def _short(text: str) -> str:
     return text if len(text) <= 70 else f"{text[:69]}…"
 
 
-def _filter_options(func: F) -> F:
+def _filter_options[F: Callable[..., Any]](func: F) -> F:
     source = click.option("--source", metavar="NAME", help="Only templates of this source.")
     category = click.option("--category", metavar="NAME", help="Only templates of this category.")
     return source(category(list_options()(connection_options()(func))))
@@ -259,7 +257,7 @@ def show(session: ApiSession, template: str, readme: bool) -> None:
     session.printer.one(row, "\n".join(map(clean, lines)))
 
 
-def _launch_options(func: F) -> F:
+def _launch_options[F: Callable[..., Any]](func: F) -> F:
     options = (
         click.option(
             "--set",

@@ -46,7 +46,7 @@ def check(folder: Path, shows_warnings: bool, as_json: bool) -> None:
         raise click.exceptions.Exit(FAILED)
 
 
-def _checks(folder: Path) -> "Iterator[VersionCheck]":
+def _checks(folder: Path) -> Iterator[VersionCheck]:
     # Imported late: the other commands of the group need no reader.
     from node.capabilities.catalog.templates.checking import VersionCheck, check_version
     from node.capabilities.catalog.templates.reading import read_catalog
@@ -88,7 +88,7 @@ def _root_of(folder: Path) -> str:
     return "swarm-templates/" if folder.name == "swarm-templates" else "templates/"
 
 
-def _summary(checks: "list[VersionCheck]", shows_warnings: bool) -> str:
+def _summary(checks: list[VersionCheck], shows_warnings: bool) -> str:
     names, failed = {each.template for each in checks}, {each.template for each in checks if each.problem}
     planned, warnings = sum(not each.problem for each in checks), sum(len(each.warnings) for each in checks)
     hint = " (--warnings prints them)" if warnings and not shows_warnings else ""

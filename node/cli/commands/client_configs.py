@@ -96,7 +96,7 @@ def kubeconfig(session: ApiSession, install: bool, name: str | None, replace: bo
     _show_installed(session, made, name, f"added {name} to {path}; try `kubectl --context {name} get pods`")
 
 
-def _docker_context(*words: str) -> "subprocess.CompletedProcess[str]":
+def _docker_context(*words: str) -> subprocess.CompletedProcess[str]:
     if (program := shutil.which("docker")) is None:
         raise CliError("there is no `docker` on this machine", None, "install it, or leave out --install")
     return subprocess.run([program, "context", *words], capture_output=True, text=True, check=False)

@@ -59,7 +59,7 @@ LOG_LINES = 100
 _MARKS = {"+": "green", "-": "red", "~": "yellow"}
 
 
-def _shared_options(func: F) -> F:
+def _shared_options[F: Callable[..., Any]](func: F) -> F:
     return progress_options("How long to wait while nothing moves", steady=STEADY_SECONDS)(
         connection_options(env=False)(func)
     )

@@ -126,7 +126,7 @@ def _stat(session: ApiSession, found: NamedRow, path: str) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def _open(session: ApiSession, found: NamedRow, path: str, mode: str) -> Iterator["_SocketFile"]:
+def _open(session: ApiSession, found: NamedRow, path: str, mode: str) -> Iterator[_SocketFile]:
     from node.cli.sockets import connect_with
 
     access = session.act("container", found.id, "copy", {"path": path, "mode": mode})
@@ -137,7 +137,7 @@ def _open(session: ApiSession, found: NamedRow, path: str, mode: str) -> Iterato
 class _SocketFile(io.RawIOBase):
     """A blocking file object over the websocket of a copy."""
 
-    def __init__(self, socket: "ClientSocket") -> None:
+    def __init__(self, socket: ClientSocket) -> None:
         self.socket = socket
         self._buffer = b""
         self._has_ended = False

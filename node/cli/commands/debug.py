@@ -48,7 +48,7 @@ def bundle(session: ApiSession, file: Path | None) -> None:
         summary = json.loads(zipfile.ZipFile(io.BytesIO(response.content)).read("bundle.json"))
         with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as made:
             made.write(response.content)
-    except (ValueError, zipfile.BadZipFile):
+    except ValueError, zipfile.BadZipFile:
         raise CliError("no bundle was made", f"the answer ({response.status_code}) is not Corral's") from None
     except OSError as error:
         raise CliError(f"cannot write {path}", error.strerror, "choose another name") from None

@@ -88,7 +88,7 @@ def _run(words: list[str], socket_path: Path) -> int:
     return code if code >= 0 else 128 - code
 
 
-def _request_ticket(session: ApiSession, path: str) -> "dict[str, str]":
+def _request_ticket(session: ApiSession, path: str) -> dict[str, str]:
     """Return a ticket for one connection."""
     access: dict[str, str] = session.client.post(f"{path}/?action=dockersocket")
     return access
@@ -124,12 +124,12 @@ def _accept(session: ApiSession, path: str, listener: socket.socket) -> None:
             threading.Thread(target=_serve, args=(connection, websocket, slots), daemon=True).start()
 
 
-def _serve(connection: socket.socket, websocket: "ClientSocket", slots: threading.Semaphore) -> None:
+def _serve(connection: socket.socket, websocket: ClientSocket, slots: threading.Semaphore) -> None:
     from node.cli.sockets import SocketEnded
 
     try:
         relay_bytes(connection, websocket)
-    except (SocketEnded, OSError):
+    except SocketEnded, OSError:
         pass  # When either side closes, close the other.
     finally:
         connection.close()
@@ -137,7 +137,7 @@ def _serve(connection: socket.socket, websocket: "ClientSocket", slots: threadin
         slots.release()
 
 
-def relay_bytes(connection: socket.socket, websocket: "ClientSocket") -> None:
+def relay_bytes(connection: socket.socket, websocket: ClientSocket) -> None:
     """Relay bytes in both directions between the local `connection` and `websocket`, with backpressure.
 
     This never returns: it raises SocketEnded when the websocket closes, or OSError if `connection` fails.

@@ -90,7 +90,7 @@ def _events(session: ApiSession, path: str) -> Iterator[Json]:
         session.note("connected again; changes in between were missed")
 
 
-def _connect_again(session: ApiSession, path: str) -> "ClientSocket":
+def _connect_again(session: ApiSession, path: str) -> ClientSocket:
     """Wait for a node that restarts; stop if it refuses the connection."""
     from node.cli.sockets import SocketRefused, connect
 

@@ -87,7 +87,7 @@ def run_in_container(
         socket.close()
 
 
-def attach_stdio(socket: "ClientSocket", *, interactive: bool, has_tty: bool) -> int:
+def attach_stdio(socket: ClientSocket, *, interactive: bool, has_tty: bool) -> int:
     """Relay this process's standard streams to and from the remote command on `socket`; return its exit code.
 
     Standard input is sent only if `interactive`. `has_tty` says that the command has a terminal, which then follows the
@@ -112,7 +112,7 @@ def command_arguments(name: str, words: tuple[str, ...], subcommand: str = "exec
 
 
 class _StdioRelay:
-    def __init__(self, socket: "ClientSocket", stdin: int | None, resizes: int | None) -> None:
+    def __init__(self, socket: ClientSocket, stdin: int | None, resizes: int | None) -> None:
         self._socket = socket
         self._stdin = stdin
         self._resizes = resizes

@@ -89,7 +89,7 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
     become_daemon(settings, welcome)
 
 
-def _is_token_of(identity: "Identity", text: str, settings: DaemonSettings) -> bool:
+def _is_token_of(identity: Identity, text: str, settings: DaemonSettings) -> bool:
     """Whether a token was made for this host's cluster and environment, however long ago."""
     from node.store.identity import DataFolder
     from protocol.errors import ProtocolError
@@ -109,7 +109,7 @@ def _start_command(settings: DaemonSettings) -> str:
     return "`node start --detach`" if settings.detach else "`node start`"
 
 
-def _refuse_members(settings: DaemonSettings, identity: "Identity | None") -> None:
+def _refuse_members(settings: DaemonSettings, identity: Identity | None) -> None:
     if identity is not None:
         why = f"it is {identity.name} of cluster {identity.cluster_id[:12]}, environment 1a{identity.environment_id}"
         advice = f"start it with {_start_command(settings)}, or `node leave` that cluster first"
@@ -140,7 +140,7 @@ def read_token(token: str | None, token_file: Path | None) -> str:
     return found.strip()
 
 
-def _join(settings: DaemonSettings, host: HostFlags, base: str, token: str) -> "JoinResult":
+def _join(settings: DaemonSettings, host: HostFlags, base: str, token: str) -> JoinResult:
     """Join the cluster and return this host's new identity."""
     import trio
 
@@ -205,7 +205,7 @@ async def _run_join(
     labels: dict[str, str],
     address: str,
     mtu: int,
-) -> "JoinResult":
+) -> JoinResult:
     import trio
 
     from dns.control import LISTEN

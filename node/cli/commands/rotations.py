@@ -5,7 +5,7 @@ The cluster runs the rotation, so the commands can be interrupted at any time. R
 
 import sys
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -16,7 +16,6 @@ from node.cli.options import all_options, connection_options, follow_options, ou
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession
 
-F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
 
 
@@ -25,7 +24,7 @@ def command() -> None:
     """Replace a key of the cluster, without a restart.  For administrators."""
 
 
-def rotation_options(func: F) -> F:
+def rotation_options[F: Callable[..., Any]](func: F) -> F:
     """Add the options common to all rotations; the command receives `yes` and `dry_run`."""
     options: list[Callable[[F], F]] = [
         click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal."),

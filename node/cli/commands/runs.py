@@ -9,7 +9,7 @@ import secrets
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -28,7 +28,6 @@ from node.cli.output import clean, message_of
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
-F = TypeVar("F", bound=Callable[..., Any])
 
 NETWORKS_OF_LABEL = "corral.networks_of"
 ONE_OFF_LABEL = "corral.one_off"
@@ -49,7 +48,7 @@ _SERVICE_ONLY_FIELDS = (
 """Fields that a one-off container does not inherit: they would route traffic to it, restart it, or need sidekicks."""
 
 
-def run_options(func: F) -> F:
+def run_options[F: Callable[..., Any]](func: F) -> F:
     """Add the click options whose values `run_container` takes as keyword arguments, and --wait-timeout."""
     for option in (
         click.option("--name", help="Container name; default: a random name."),
@@ -154,7 +153,7 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
         except NotConverged as timeout:
             what = f"{name} has not started in time, and is removed"
             raise CliError(what, timeout.why, "see `node problems`") from None
-        except (KeyboardInterrupt, Interrupted):
+        except KeyboardInterrupt, Interrupted:
             raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
         finally:
             if not is_detached and (removes or not has_exited):

@@ -83,7 +83,7 @@ OVERLAY_SUBNET_BITS = 24
     "--access-control", type=click.Choice(["none"]), help="New cluster: anyone can use the API, without a key."
 )
 def command(
-    overlay: "OverlayMode | None",
+    overlay: OverlayMode | None,
     overlay_network: str | None,
     overlay_subnet_bits: int | None,
     access_control: str | None,
@@ -120,7 +120,7 @@ def command(
     )
 
 
-def plan_cluster(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
+def plan_cluster(host: HostFlags, mode: OverlayMode, network: str, bits: int, *, is_open: bool) -> ClusterSettings:
     """Return the settings of a new cluster from the flags and defaults. Most host facts are filled in later.
 
     `mode` and `network` are the kind and the CIDR of the overlay network, and `bits` is the prefix length of each
@@ -169,7 +169,7 @@ def _check_network(text: str, bits: int) -> str:
 def start_member(
     daemon_settings: DaemonSettings,
     host: HostFlags,
-    identity: "Identity",
+    identity: Identity,
     creating: tuple[str, ...],
     peers: tuple[str, ...] = (),
 ) -> None:
@@ -205,7 +205,7 @@ def start_member(
     become_daemon(daemon_settings, "")
 
 
-def _refuse_contradictions(host: HostFlags, identity: "Identity", member: str) -> None:
+def _refuse_contradictions(host: HostFlags, identity: Identity, member: str) -> None:
     asked = {
         "--name": (host.name, identity.name),
         "--api-port": (host.api_port, identity.api_port),
@@ -218,7 +218,7 @@ def _refuse_contradictions(host: HostFlags, identity: "Identity", member: str) -
         raise CliError(f"this host is {member} already", "; ".join(wrong), "leave them out, or `node leave` first")
 
 
-def _bootstrap(daemon_settings: DaemonSettings, settings: "ClusterSettings") -> "NewCluster":
+def _bootstrap(daemon_settings: DaemonSettings, settings: ClusterSettings) -> NewCluster:
     """Check this host and write a new cluster into its folder."""
     import trio
 
@@ -234,7 +234,7 @@ def _bootstrap(daemon_settings: DaemonSettings, settings: "ClusterSettings") -> 
             raise CliError("the new cluster could not be written", why, try_) from None
 
 
-async def check_host(daemon_settings: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
+async def check_host(daemon_settings: DaemonSettings, settings: ClusterSettings) -> HostFacts:
     """Run and print the preflight checks, clear the leftovers of a former membership, and return the host's facts.
 
     Raises CliError if a check fails.
@@ -273,7 +273,7 @@ async def check_host(daemon_settings: DaemonSettings, settings: "ClusterSettings
     return facts_of(version, settings.facts.mtu)
 
 
-def facts_of(version: "EngineVersion", mtu: int) -> "HostFacts":
+def facts_of(version: EngineVersion, mtu: int) -> HostFacts:
     """Return a host's initial facts, from its Docker engine's version report."""
     from node.model import HostFacts
 
@@ -289,7 +289,7 @@ def facts_of(version: "EngineVersion", mtu: int) -> "HostFacts":
     )
 
 
-def _welcome(daemon_settings: DaemonSettings, cluster: "NewCluster", *, is_open: bool) -> str:
+def _welcome(daemon_settings: DaemonSettings, cluster: NewCluster, *, is_open: bool) -> str:
     identity = cluster.identity
     welcome = ClusterWelcome(
         name=identity.name,

@@ -118,7 +118,7 @@ def create(
     )
 
 
-def _backup_row(path: Path, header: "BackupHeader", size_bytes: int) -> Json:
+def _backup_row(path: Path, header: BackupHeader, size_bytes: int) -> Json:
     import msgspec
 
     found = {"id": str(path), "place": str(path), "bytes": size_bytes, "problem": header.problem or None}
@@ -160,7 +160,7 @@ def ls(session: ApiSession, folder: Path | None) -> None:
     session.printer.rows(columns, rows)
 
 
-def _open(file: Path, key_file: Path | None, *, from_stdin: bool) -> "OpenedBackup":
+def _open(file: Path, key_file: Path | None, *, from_stdin: bool) -> OpenedBackup:
     from node.capabilities.state_backups.file import (
         BackupError,
         key_of_passphrase,

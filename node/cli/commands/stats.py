@@ -75,7 +75,7 @@ class StatsWatch:
     """The resource type: "container" or "host"."""
     names: dict[str, str]
     """The name of each watched resource, by id."""
-    sockets: "dict[ClientSocket, str]" = field(default_factory=dict)
+    sockets: dict[ClientSocket, str] = field(default_factory=dict)
     """The open stats websockets, each with the name of the resource that it was opened for."""
     latest: dict[str, Json] = field(default_factory=dict)
     """The newest sample of each resource, by id."""

@@ -67,7 +67,7 @@ def _member_of(data_dir: Path) -> str | None:
 
     try:
         identity = DataFolder(data_dir).load()
-    except (OSError, CorruptFileError):
+    except OSError, CorruptFileError:
         return None
     return None if identity is None else f"{identity.name} of cluster {identity.cluster_id[:12]}"
 

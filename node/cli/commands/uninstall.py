@@ -77,7 +77,7 @@ def command(session: ApiSession, yes: bool) -> None:
     say(f"Corral is removed from this host{rest}; Docker, images and volumes stay")
 
 
-async def _find_leftovers(folders: Folders) -> "Leftovers | None":
+async def _find_leftovers(folders: Folders) -> Leftovers | None:
     from node.cli.joining.leftovers import LeftoversError, find_leftovers
 
     try:
@@ -87,7 +87,7 @@ async def _find_leftovers(folders: Folders) -> "Leftovers | None":
         return None
 
 
-def _refuse_member(folders: Folders, leftovers: "Leftovers | None") -> None:
+def _refuse_member(folders: Folders, leftovers: Leftovers | None) -> None:
     identities = [each / "identity" for each in (folders.data, *(leftovers.engine.data_dirs if leftovers else ()))]
     identities += filter(None, [unit.identity_of(unit.UNIT.read_text())] if unit.UNIT.exists() else [])
     why = next((f"its data is in {each.parent}" for each in identities if each.exists()), None)

@@ -6,7 +6,7 @@ Also defines the follow-up steps of an upgrade, for a service or a whole stack: 
 from collections.abc import Callable, Sequence
 from dataclasses import replace as replace_fields
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -26,7 +26,6 @@ from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
 
 Json = dict[str, Any]
-F = TypeVar("F", bound=Callable[..., Any])
 
 FORBIDDEN, CONFLICT = 403, 409
 
@@ -34,7 +33,7 @@ _MERGED = ("environment", "labels")
 """Fields in which an upgrade changes the named entries and keeps the others."""
 
 
-def batch_options(func: F) -> F:
+def batch_options[F: Callable[..., Any]](func: F) -> F:
     """Add --batch-size and --interval, which set how fast containers are replaced or restarted."""
     size = click.option(
         "--batch-size", type=click.IntRange(min=1), default=1, show_default=True, help="Containers at a time."

@@ -73,7 +73,7 @@ class Packer:
     def _inventory(self) -> ImageInventory:
         return ImageInventory.ask(self.session)
 
-    def _image(self, layer: "_Layer") -> str:
+    def _image(self, layer: _Layer) -> str:
         """Return the reference of the image with this layer, and upload it if no host has it."""
         name, digest, size = f"{self.stack}/files", hashlib.sha256(), 0
         for chunk in layer:

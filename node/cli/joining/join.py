@@ -119,7 +119,7 @@ class JoinSettings:
     """Where the DNS server will listen."""
     has_overlay: bool = True
     """Whether the overlay is needed; false with the simulated container engine, which needs no kernel features."""
-    leftovers: "Leftovers | None" = None
+    leftovers: Leftovers | None = None
     """Containers and networks from an earlier cluster membership, which are removed before this host is admitted."""
     mtu_at: Callable[[str], int] | None = None
     """A function that takes an address to advertise, and returns the `underlay_mtu` that goes with it.
@@ -234,7 +234,7 @@ async def _conversation(
             await trio.aclose_forcefully(conversation.stream)
 
 
-async def _clear(leftovers: "Leftovers") -> Finding | None:
+async def _clear(leftovers: Leftovers) -> Finding | None:
     from node.cli.joining.leftovers import LeftoversError
 
     try:

@@ -27,7 +27,7 @@ async def fetch_observed_address(conversation: AnonymousConnection) -> str | Non
     """Return the address that the member sees this host come from; None if it cannot tell."""
     try:
         observed = ip_address((await conversation.exchange(Kind.SEEN_FROM, b"")).decode())
-    except (DecodeError, ValueError):
+    except DecodeError, ValueError:
         return None
     return str(observed.ipv4_mapped or observed if isinstance(observed, IPv6Address) else observed)
 

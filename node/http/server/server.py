@@ -198,7 +198,7 @@ class ConnectionPool:
                     await connection.run()
             else:
                 await connection.refuse()
-        except* (trio.BrokenResourceError, trio.ClosedResourceError):
+        except* trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         except* Exception:
             log.exception("a connection to the API failed; the others go on")
@@ -221,7 +221,7 @@ class ConnectionPool:
             going_away.cancel()
 
     @contextmanager
-    def handshake(self, connection: "_Connection") -> Iterator[None]:
+    def handshake(self, connection: _Connection) -> Iterator[None]:
         """Count a connection during its TLS handshake; if there are too many, close the oldest."""
         if len(self._handshakes) >= self.limits.handshakes:
             any(one.evict_if_waiting(WaitingFor.HEAD) for one in self._handshakes)
@@ -237,7 +237,7 @@ class ConnectionPool:
         return not is_full and len(self._sockets) < self.limits.sockets and not self.stopping
 
     @contextmanager
-    def track_websocket(self, connection: "_Connection") -> Iterator[trio.CancelScope]:
+    def track_websocket(self, connection: _Connection) -> Iterator[trio.CancelScope]:
         """Count a connection as a websocket; the returned scope is cancelled when the server stops."""
         self.places.leave(connection)
         self._socket_counts[connection.client] += 1
@@ -353,7 +353,7 @@ class _Connection:
         with self._pool.track_websocket(self) as going_away, going_away:
             try:
                 await tunnel.serve(self._stream, self._parser.buffered)
-            except* (trio.BrokenResourceError, trio.ClosedResourceError):
+            except* trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
             except* Exception:
                 log.exception("the tunnel for %s failed", request.loggable_path)

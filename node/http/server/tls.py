@@ -66,7 +66,7 @@ class TlsStream(trio.abc.HalfCloseableStream):
         context: ssl.SSLContext,
         turns: BurstLimiter,
         issuer: str | None = None,
-    ) -> "TlsStream":
+    ) -> TlsStream:
         """Perform the TLS handshake and return the stream, or raise BrokenResourceError.
 
         `begun` is the input already read from `tcp`. `turns` paces the handshake's CPU work. With `issuer`, a CA in

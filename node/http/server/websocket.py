@@ -289,7 +289,7 @@ class Socket:
     async def _receive_some(self) -> bytes:
         try:
             return bytes(await self._stream.receive_some(RECEIVE_BYTES))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return b""
 
     async def _send(self, event: object) -> None:
@@ -314,7 +314,7 @@ class Socket:
                 self._is_broken = True
                 try:
                     await self._stream.send_all(wire)
-                except (trio.BrokenResourceError, trio.ClosedResourceError):
+                except trio.BrokenResourceError, trio.ClosedResourceError:
                     raise SocketClosed("the peer is gone") from None
                 self._is_broken = False
                 return
@@ -322,7 +322,7 @@ class Socket:
         raise SocketClosed("the peer does not read")
 
 
-async def run_socket(socket: Socket, serve: "SocketServer", going_away: trio.CancelScope) -> None:
+async def run_socket(socket: Socket, serve: SocketServer, going_away: trio.CancelScope) -> None:
     """Run `serve` until it returns, the client is gone, or `going_away` is cancelled; then close.
 
     Raises only errors of `serve`, after closing the websocket with "internal error".

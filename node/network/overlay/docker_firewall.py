@@ -49,14 +49,14 @@ def read_settings(root: Path) -> dict[str, Any] | None:
     try:
         pid = int(on_host(PID_FILE, root).read_text())
         words = (root / f"proc/{pid}/cmdline").read_text().split("\0")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     given = read_options(words)
     try:
         from_file = json.loads(on_host(str(given.get("config-file", CONFIG_FILE)), root).read_text())
     except FileNotFoundError:
         from_file = {}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return {**from_file, **given} if isinstance(from_file, dict) else None
 

@@ -56,7 +56,7 @@ class OverlayLoop:
     """This host's WireGuard private key."""
     consensus: Consensus
     engine: Engine
-    overlay: "Overlay"
+    overlay: Overlay
     on_news: Callable[[], None] = lambda: None
     """Called when the kind of tunnel or the MTU has changed."""
     address_is_own: bool = True

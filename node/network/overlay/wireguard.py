@@ -126,7 +126,7 @@ def read_process(link: str) -> WireGuard | None:
     """Return wireguard-go's device, or None if it does not answer."""
     try:
         return parse_device(_uapi_request(link, GET))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -47,7 +47,7 @@ class CheckState:
     """Consecutive changes of the verdict, each within FLAP_WINDOW of the one before."""
     changed_at: float = -inf
 
-    def note(self, check: HealthCheck, fault: str | None, now: float) -> "CheckState":
+    def note(self, check: HealthCheck, fault: str | None, now: float) -> CheckState:
         """Return the state after a check; `fault` is None if the check passed."""
         if fault is None and self.verdict and self.streak > 0:
             return self  # The usual case: longer streaks of a healthy container change nothing.
@@ -58,7 +58,7 @@ class CheckState:
         is_bad = -streak >= check.unhealthy_threshold and (self.verdict is not None or now >= self.grace_until)
         return self._next(streak, False if is_bad else self.verdict, fault, now)
 
-    def _next(self, streak: int, verdict: bool | None, why: str, now: float) -> "CheckState":
+    def _next(self, streak: int, verdict: bool | None, why: str, now: float) -> CheckState:
         if verdict == self.verdict:
             return replace(self, streak=streak, why=why)
         changes = self.changes + 1 if now - self.changed_at < FLAP_WINDOW else 1

@@ -76,7 +76,7 @@ class Untagger:
         self._manifests.add(member.name)
         try:
             text = json.dumps(_without_tags(member.name, content[: member.size])).encode()
-        except (ValueError, LookupError, TypeError, RecursionError):
+        except ValueError, LookupError, TypeError, RecursionError:
             raise ValueError(f"{member.name} in the archive does not describe exactly one image") from None
         return tar_header(member.name, len(text)) + text.ljust(_padded(len(text)), b"\0")
 

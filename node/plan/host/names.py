@@ -10,7 +10,7 @@ search lists follow Rancher 1.0.
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, compress, islice
 from operator import is_not
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -44,7 +44,6 @@ MAX_SEARCH_CHARS = 255 - len("search \n")
 MAX_LABEL = 63
 """Maximum length of a DNS label. A container with a longer name gets no record."""
 
-Row = TypeVar("Row")
 Forward = tuple[str, tuple[str, ...]]
 """A service's stable address, and the container addresses that it forwards to."""
 
@@ -358,7 +357,9 @@ class NameRenderer:
         return {address: row.launch.dns for address, row in self._local_clients(state).items() if row.launch.dns}
 
 
-def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterator[tuple[int, Row | None, Row | None]]:
+def _differences[Row](
+    before: Mapping[int, Row], after: Mapping[int, Row]
+) -> Iterator[tuple[int, Row | None, Row | None]]:
     """Yield each changed row as (id, old, new)."""
     if before is after:
         return
@@ -366,7 +367,7 @@ def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterato
     if list(before) == list(islice(after, count)):
         # A table is a copy of the one before, with new rows at its end: comparing them in order takes a sixth of the
         # time.
-        changed = compress(after, map(is_not, after.values(), before.values()))
+        changed = compress(after, map(is_not, after.values(), before.values(), strict=False))
         for row_id in chain(changed, islice(after, count, None)):
             yield row_id, before.get(row_id), after[row_id]
         return

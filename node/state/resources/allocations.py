@@ -10,7 +10,6 @@ helper containers that run beside it.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TypeVar
 
 from node.model import Container, PortBinding
 from node.state.resources.addresses import address_number
@@ -18,9 +17,6 @@ from node.state.resources.neighbours import NeighbourIndex
 from node.state.resources.ports import HostPorts
 from node.state.resources.volumes import folder_keys, local_folders, local_volumes
 from node.state.rules.affinity import is_global
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 
 class Allocations:
@@ -264,7 +260,7 @@ class Allocations:
         return {row.number for row in self.by_service.get(service_id, {}).values() if row.number is not None}
 
 
-def _count_on_host(counts: dict[K, dict[T, int]], key: K, place: T, by: int) -> None:
+def _count_on_host[K, T](counts: dict[K, dict[T, int]], key: K, place: T, by: int) -> None:
     """Change a count; places and keys without any are left out."""
     places = counts.setdefault(key, {})
     places[place] = places.get(place, 0) + by

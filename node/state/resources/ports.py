@@ -9,7 +9,6 @@ is the id of the container (or service) that uses it.
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from node.model import PortBinding
 
@@ -50,11 +49,11 @@ def lowest_port(used: int) -> int | None:
     return FIRST_CHOSEN_PORT + (free & -free).bit_length() - 1 if free else None
 
 
-_Key: TypeAlias = tuple[str, int]
+type _Key = tuple[str, int]
 """Protocol and public port."""
-_Claim: TypeAlias = tuple[str, int]
+type _Claim = tuple[str, int]
 """A bind address, and the only container that has a port there."""
-_Binds: TypeAlias = dict[str, tuple[int, ...]]
+type _Binds = dict[str, tuple[int, ...]]
 """Bind address → containers.  There can be several for a moment, while one state is compared with the next."""
 
 
@@ -192,7 +191,7 @@ class HostPorts:
         """Whether a port is used for any address."""
         return (protocol, public) in self._holders
 
-    def meets(self, other: "HostPorts") -> bool:
+    def meets(self, other: HostPorts) -> bool:
         """Return whether `other` and this index share any protocol and port number, ignoring bind addresses.
 
         This is a quick pre-check: False means that no ports conflict.

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
 from itertools import chain
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -52,7 +52,6 @@ _IN_SYSTEM_TREES = tuple(f"{each}/" for each in _SYSTEM_TREES)
 _REMOVABLE_DISKS = "/run/media/"
 """Where many distributions mount them."""
 
-T = TypeVar("T")
 DataKind = Literal["volume", "folder", "anonymous"]
 
 
@@ -300,7 +299,7 @@ def with_records(state: State, host: Host, volumes: tuple[tuple[str, int], ...])
     return _with_only(host, volumes)
 
 
-def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
+def trim_volumes[T](volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
     """Cut a host's list of left-behind volumes (oldest first) to MAX_REMEMBERED entries, keeping the order.
 
     `service_ids[i]` owns `volumes[i]`, and `exists` tells whether a service id still exists. The oldest volumes of

@@ -4,7 +4,6 @@ Docker does not catch this mistake: it creates an empty volume or folder for any
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -28,7 +27,6 @@ from node.state.units import launches_of
 
 MAX_NAMED = 5
 """Maximum number of volumes that a message lists."""
-ServiceT = TypeVar("ServiceT", bound=ServiceConfig)
 
 
 def abandoned_data(
@@ -101,7 +99,9 @@ def _detached_data(
                 yield from (f"VOLUME {each}" for each in anonymous)
 
 
-def without_relative_paths(service: ServiceT, targets: Collection[str] | None = None) -> ServiceT:
+def without_relative_paths[ServiceT: ServiceConfig](
+    service: ServiceT, targets: Collection[str] | None = None
+) -> ServiceT:
     """Return a service without the volumes of its project's relative paths, or only without those at `targets`."""
 
     def strip(launch: LaunchConfig) -> LaunchConfig:

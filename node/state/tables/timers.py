@@ -6,7 +6,7 @@ they are, because it may be the present clock that is wrong.
 """
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,10 +28,8 @@ TIMERS: Mapping[type[Any], tuple[str, ...]] = {
 """By type: the fields that hold a timer, or records with timers."""
 TABLES_WITH_TIMERS = tuple(table for table, kind in m.TABLES.items() if kind in TIMERS)
 
-T = TypeVar("T")
 
-
-def rewound(record: T, now: int) -> T:
+def rewound[T](record: T, now: int) -> T:
     """Return `record` with its future timers set to `now`; the same object if it has none."""
     changes = {}
     for name in TIMERS[type(record)]:

@@ -37,7 +37,7 @@ def source_endpoints(row: LoginProvider | CatalogSource) -> set[str]:
         return set(endpoints_at(row.url))
     try:
         found = msgspec.json.decode(row.settings, type=_ProviderAddress)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return set()
     port = str(found.port or (636 if found.tls else 389)) if found.server else ""
     addresses = (found.issuer, found.scheme + found.hostname, *found.server.replace(",", " ").split())

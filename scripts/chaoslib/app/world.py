@@ -139,7 +139,7 @@ class ShopWorld:
         servers = frozenset((each.host, each.id) for each in self.running("db", self.hosts))
         try:
             return Sample(time.monotonic(), servers, bool(self.problems()))
-        except (OSError, LabError):
+        except OSError, LabError:
             return Sample(time.monotonic(), servers, has_problems=True)
 
     def read_database(self, host: str, container: str) -> Tables:

@@ -20,7 +20,7 @@ URL = "https://git.example/shop.git"
 class Followed:
     """A world with a stack whose source a member has set."""
 
-    async def build(self) -> "Followed":
+    async def build(self) -> Followed:
         self.world = await World().build()
         self.clients = {each.name: each.client for each in self.world.callers}
         self.stack = (await self.world.root.make(f"{SCOPE}/environments", {"name": "shop"}))["id"]

@@ -38,7 +38,7 @@ class Site:
         self.world, self.role = World(), role
         self.made: dict[str, Any] = {}
 
-    async def build(self) -> "Site":
+    async def build(self) -> Site:
         root, made = (await self.world.build()).root, self.made
         for name in ("script", "feed", "free"):
             made[f"secret {name}"] = await root.make(f"{INSIDE}/secrets", {"name": name, "value": "eA=="})

@@ -3,7 +3,7 @@
 Records name every field a client of Rancher 1.0 reads, with its type; a wrong type or a missing field fails.
 """
 
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -11,8 +11,6 @@ from node.commands import SetServiceState
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.resources.test_methods import add_container, admit, report
-
-T = TypeVar("T")
 
 
 class Resource(msgspec.Struct, rename="camel", kw_only=True):
@@ -90,14 +88,14 @@ class Collection(msgspec.Struct, rename="camel", kw_only=True):
     create_defaults: dict[str, Any]
 
 
-async def fetch(client: Client, type_: type[T], method: str, url: str, body: Any = None, *, status: int = 200) -> T:
+async def fetch[T](client: Client, type_: type[T], method: str, url: str, body: Any = None, *, status: int = 200) -> T:
     sent = b"" if body is None else msgspec.json.encode(body)
     response = await client.raw(method, url, sent)
     assert response.status == status, response.body
     return msgspec.json.decode(response.body, type=type_)
 
 
-async def fetch_all(client: Client, type_: type[T], url: str) -> list[T]:
+async def fetch_all[T](client: Client, type_: type[T], url: str) -> list[T]:
     collection = await fetch(client, Collection, "GET", url)
     assert collection.type == "collection"
     return [msgspec.json.decode(raw, type=type_) for raw in collection.data]

@@ -137,7 +137,7 @@ def shows(given: Any, shown: Any) -> bool:
     if isinstance(given, dict) and isinstance(shown, dict):
         return all(shows(value, shown.get(name)) for name, value in given.items())
     if isinstance(given, list) and isinstance(shown, list):
-        return len(given) == len(shown) and all(map(shows, given, shown))
+        return len(given) == len(shown) and all(map(shows, given, shown, strict=True))
     return bool(given == shown)
 
 

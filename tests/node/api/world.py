@@ -75,7 +75,7 @@ class World:
         """Make values whose references lie in an environment."""
         return Maker(self.schemas, lambda type_: self._references.get((scope, type_)), word)
 
-    async def build(self) -> "World":
+    async def build(self) -> World:
         self.schemas = {one["id"]: one for one in (await self.root.get("/v1/schemas")).data}
         self.replica.apply(CreateEnvironment(uuid="foreign", name="foreign", allows_host_privileges=True))
         # The most that users can be allowed; tests/node/api/test_confinement.py has what the defaults take away.

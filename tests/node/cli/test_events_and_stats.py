@@ -23,7 +23,7 @@ PATIENCE = 60.0
 
 
 @contextmanager
-def started(served: Served, *words: str) -> "Iterator[subprocess.Popen[bytes]]":
+def started(served: Served, *words: str) -> Iterator[subprocess.Popen[bytes]]:
     command = [sys.executable, "-m", "node", "--socket", str(served.socket), *words]
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     try:
@@ -33,13 +33,13 @@ def started(served: Served, *words: str) -> "Iterator[subprocess.Popen[bytes]]":
         process.communicate()
 
 
-def wait_for_listener(served: Served, process: "subprocess.Popen[bytes]") -> None:
+def wait_for_listener(served: Served, process: subprocess.Popen[bytes]) -> None:
     while not served.listens:
         assert process.poll() is None
         time.sleep(0.01)
 
 
-def ended(process: "subprocess.Popen[bytes]") -> tuple[int, str]:
+def ended(process: subprocess.Popen[bytes]) -> tuple[int, str]:
     process.send_signal(signal.SIGINT)
     _, err = process.communicate(timeout=PATIENCE)
     return process.returncode, err.decode()

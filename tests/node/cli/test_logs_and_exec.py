@@ -382,7 +382,7 @@ def test_exec_with_a_terminal_needs_one(served: Served, box: Typed) -> None:
     assert b"standard input is no terminal" in err
 
 
-def start(served: Served, *words: str, stdin: int, stdout: int = subprocess.PIPE) -> "subprocess.Popen[bytes]":
+def start(served: Served, *words: str, stdin: int, stdout: int = subprocess.PIPE) -> subprocess.Popen[bytes]:
     """Run a command as a process of its own."""
     command = [sys.executable, "-m", "node", words[0], "--socket", str(served.socket), *words[1:]]
     return subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE)

@@ -95,7 +95,7 @@ class FakeClient:
     def inspect_container(self, external_id: str) -> dict[str, Any]:
         return {"Config": {}, "HostConfig": {}, "Mounts": []}
 
-    def events(self, *, decode: bool, filters: dict[str, str]) -> "FakeStream":
+    def events(self, *, decode: bool, filters: dict[str, str]) -> FakeStream:
         return FakeStream(self.event_streams.pop(0) if self.event_streams else None)
 
     def __getattr__(self, name: str) -> Any:

@@ -61,7 +61,7 @@ def test_link_yields_to_a_node_js_that_came_later(tmp_path: Path) -> None:
     assert (version("node"), version("corral")) == ("v18", f"Corral {VERSION}")
 
 
-def install(tmp_path: Path, *words: str, **more: str) -> "subprocess.CompletedProcess[str]":
+def install(tmp_path: Path, *words: str, **more: str) -> subprocess.CompletedProcess[str]:
     """Run scripts/install as a release file, with no index, and with no need for apt-get."""
     for name in PACKAGES:
         program(tmp_path / "stubs" / name)

@@ -42,7 +42,7 @@ class Group:
     state: State | None = None
 
     @property
-    def raft(self) -> "Group":
+    def raft(self) -> Group:
         return self
 
 

@@ -45,7 +45,7 @@ class Speaker:
             await self.gossip.run(UdpDatagrams(self.sock), task_status=task_status)
 
 
-async def loopback() -> "trio.socket.SocketType":
+async def loopback() -> trio.socket.SocketType:
     sock = trio.socket.socket(trio.socket.AF_INET, trio.socket.SOCK_DGRAM)
     await sock.bind(("127.0.0.1", 0))
     return sock

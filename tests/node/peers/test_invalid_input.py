@@ -47,7 +47,7 @@ async def is_closed(stream: Stream) -> bool:
         try:
             while await stream.receive_some(1000):
                 pass
-        except (trio.BrokenResourceError, ssl.SSLError):
+        except trio.BrokenResourceError, ssl.SSLError:
             pass
         return True
     return False

@@ -30,7 +30,7 @@ PATIENCE = 10.0
 class Node:
     """A link on a loopback port, with the messages that it received; `nodes` are those that it can find."""
 
-    def __init__(self, me: NodeId, credentials: TlsContexts, nodes: Mapping[NodeId, "Node"], port: int = 0) -> None:
+    def __init__(self, me: NodeId, credentials: TlsContexts, nodes: Mapping[NodeId, Node], port: int = 0) -> None:
         self.port, self.is_leaving, self.scope = port, False, trio.CancelScope()
         self.messages: list[tuple[NodeId, bytes]] = []
         self.lost: list[NodeId] = []

@@ -7,7 +7,6 @@ that it links to. Only running services of the balancer's environment count.
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
-from typing import TypeVar
 
 import msgspec
 
@@ -66,10 +65,9 @@ class ExternalServer(msgspec.Struct, frozen=True):
         return f"external_{self.service_id}_{self.address}:{self.port}"
 
 
-Server = TypeVar("Server", ContainerServer, ExternalServer)
-
-
-def share_servers(backends: Sequence[Iterator[Server]]) -> list[tuple[Server, ...]]:
+def share_servers[Server: (ContainerServer, ExternalServer)](
+    backends: Sequence[Iterator[Server]],
+) -> list[tuple[Server, ...]]:
     """Divide the budget of MAX_SERVERS among backends; return the servers that each keeps, sorted by name.
 
     Servers are taken from the backends in turn, so only the largest backends are truncated.

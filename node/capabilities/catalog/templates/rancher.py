@@ -84,7 +84,7 @@ def _version_name(files: Files, path: str, revision: str) -> str:
     """Return a version's name, or its revision if it is broken; the error is reported when it is opened."""
     try:
         return text_of(find_catalog(_compose_files(files, f"{path}/{revision}")) or {}, "version") or revision
-    except (ComposeError, TemplateError):
+    except ComposeError, TemplateError:
         return revision
 
 

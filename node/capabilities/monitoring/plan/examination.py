@@ -5,7 +5,7 @@ A *finding* is the result of one check. An *edge* is the network path from one h
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -23,7 +23,6 @@ TUNNEL = "tunnel to "
 """The prefix of the name of an overlay tunnel's check; the other host's name follows it."""
 _LEVELS = ("fail", "warn", "ok")
 
-T = TypeVar("T")
 Row = dict[str, Any]
 """One line of the report, as JSON for the API."""
 
@@ -36,7 +35,7 @@ class LocatedFinding(NamedTuple):
     to: str | None = None
 
 
-def plan_pairs(hosts: Sequence[T]) -> dict[T, list[T]]:
+def plan_pairs[T](hosts: Sequence[T]) -> dict[T, list[T]]:
     """Map each host to the hosts that it should probe.
 
     These are its successors in a ring, so that no pair is probed twice and the work is spread evenly.

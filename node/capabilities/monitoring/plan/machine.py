@@ -68,7 +68,7 @@ def read_processor(cpuinfo: str) -> tuple[str, int]:
         return model, round(float(match[1]) * 1000)
     try:
         return model, round(float(fields.get("cpu MHz", "0")))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return model, 0
 
 

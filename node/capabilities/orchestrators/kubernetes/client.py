@@ -105,5 +105,5 @@ class JsonClient:
 def _reason(refusal: bytes) -> str:
     try:
         return msgspec.json.decode(refusal, type=_Refusal).message
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return refusal.decode(errors="replace").strip()

@@ -131,7 +131,7 @@ class ControlPlaneReconciler:
         """
         try:
             request = msgspec.json.decode(payload, type=recovery_plan.AskEtcd | recovery_plan.TakeSnapshot)
-        except (msgspec.DecodeError, ValueError):
+        except msgspec.DecodeError, ValueError:
             raise OrchestratorError("this host's Kubernetes knows no such question") from None
         if self._seen is None:
             raise OrchestratorError("this host is not ready for etcd: see `node kubernetes status`")

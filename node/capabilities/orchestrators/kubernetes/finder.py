@@ -116,6 +116,6 @@ class ApiFinder:
             try:
                 async with JsonClient("", partial(self._connect, address), AS_CORRAL).open("GET", "/readyz"):
                     return True
-            except (OrchestratorError, EngineError):
+            except OrchestratorError, EngineError:
                 pass
         return False

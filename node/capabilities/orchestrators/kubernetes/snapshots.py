@@ -149,7 +149,7 @@ def handle_snapshot_request(keeper_folder: Path, payload: bytes) -> bytes:
             return msgspec.json.encode(list(paths))
         with paths[request.name].open("rb") as file:
             return os.pread(file.fileno(), PIECE_BYTES, request.offset)
-    except (msgspec.DecodeError, KeyError, OSError, OverflowError, ValueError):
+    except msgspec.DecodeError, KeyError, OSError, OverflowError, ValueError:
         raise OrchestratorError("it has no such snapshot, or cannot read it") from None
 
 

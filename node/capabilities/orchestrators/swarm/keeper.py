@@ -141,7 +141,7 @@ class SwarmKeeper:
         """Handle a JSON request for a join token, a node's status, a recovery report, or an operation on stacks."""
         try:
             request = msgspec.json.decode(payload, type=AskStanding | AskSurvival | StackRequest)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise OrchestratorError("the keeper of Swarm does not know this question") from None
         if isinstance(request, StackRequest):
             return msgspec.json.encode(await self._stacks.answer(request))

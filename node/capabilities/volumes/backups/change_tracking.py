@@ -55,7 +55,7 @@ def mark_changed(place: Path, since: int, timeout: float) -> bool:
                     _mark(folder, name, found)
     except TimeoutError:
         raise
-    except (OSError, RecursionError):
+    except OSError, RecursionError:
         return False
     return True
 
@@ -68,7 +68,7 @@ def _open_writable(folder: Path) -> int:
         return os.open(folder, os.O_PATH)
 
 
-def _entries(folder: int, name: str) -> Generator[tuple[int, str, os.stat_result], None, None]:
+def _entries(folder: int, name: str) -> Generator[tuple[int, str, os.stat_result]]:
     """Yield (descriptor of the folder, name, status) for an entry of `folder` and all below it, following no link."""
     found = os.stat(name, dir_fd=folder, follow_symlinks=False)
     yield folder, name, found

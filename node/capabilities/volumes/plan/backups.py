@@ -288,7 +288,7 @@ class _BackupSet(NamedTuple):
     """The names of those that the container can write to."""
 
     @classmethod
-    def of(cls, state: State, rank: int, row: Container, mounts: InheritedMounts) -> "_BackupSet":
+    def of(cls, state: State, rank: int, row: Container, mounts: InheritedMounts) -> _BackupSet:
         """Return a container's set, with the volumes that it inherits from others than a database server.
 
         A sidekick that is no such server, and has no settings of its own, respects a provider's `never`. If it has all
@@ -302,12 +302,12 @@ class _BackupSet(NamedTuple):
         volumes = _effective_volumes(state, row, providers, written)
         return cls(rank, row, precedence, _settings_of(state, row), volumes, written & {each.name for each in volumes})
 
-    def leaves_to(self, other: "_BackupSet", name: str) -> bool:
+    def leaves_to(self, other: _BackupSet, name: str) -> bool:
         """Whether only `other` backs up a common volume: its rank is lower, and this reads or helps a database."""
         is_helper = name in other.written and other.precedence.is_server and not self.precedence.is_server
         return other.rank < self.rank and (name not in self.written or is_helper)
 
-    def makes_needless(self, other: "_BackupSet") -> bool:
+    def makes_needless(self, other: _BackupSet) -> bool:
         """Whether this set has all volumes of `other`, and either has the same settings or overrides inherited ones.
 
         The set of a helper or a reader does not override that of a main writer.

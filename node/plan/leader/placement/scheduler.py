@@ -72,7 +72,7 @@ class Scheduler:
         service_id: int | None = None,
         sidekicks: Sequence[Sidekick] = (),
         only_host: int | None = None,
-    ) -> "PlacementSearch":
+    ) -> PlacementSearch:
         """Return a search that places units with this configuration.
 
         `only_host` restricts it to the host with that id.
@@ -95,7 +95,7 @@ class Scheduler:
         soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
 
-    def search_for(self, service: Service) -> "PlacementSearch":
+    def search_for(self, service: Service) -> PlacementSearch:
         """Start to search for places for the next containers of a service."""
         return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
 

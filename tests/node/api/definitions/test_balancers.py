@@ -31,7 +31,7 @@ class Shop:
         self.replica = FakeReplica(open_access=True)
         self.client = Client(self.replica)
 
-    async def build(self) -> "Shop":
+    async def build(self) -> Shop:
         admit(self.replica)
         give_key(self.replica)
         stack = await make_stack(self.client, "shop")

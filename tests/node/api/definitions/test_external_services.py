@@ -21,7 +21,7 @@ class Shop:
     replica: FakeReplica
     client: Client
 
-    async def build(self) -> "Shop":
+    async def build(self) -> Shop:
         self.replica, self.client = opened()
         admit(self.replica)
         self.stack = await make_stack(self.client, "shop")

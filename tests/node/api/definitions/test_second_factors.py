@@ -30,7 +30,7 @@ class Alice:
         self.replica.apply(replace(admit(1), seal_key=public_of(PRIVATE)))
         self.root = Client(self.replica, is_local=True)
 
-    async def arrive(self, kind: str = "user") -> "Alice":
+    async def arrive(self, kind: str = "user") -> Alice:
         await self.root.make("/v1/localauthconfigs", {"enabled": True, "username": "root", "password": PASSWORD})
         self.id = (await self.root.make("/v1/accounts", {"name": "alice", "kind": kind}))["id"]
         login = {"accountId": self.id, "publicValue": "alice", "secretValue": PASSWORD}

@@ -84,7 +84,7 @@ async def test_malformed_host_header_does_not_reach_the_line(host: str) -> None:
     assert url.startswith(f"https://localhost:443{URL}/")
 
 
-async def run_pip(folder: Path, server: FileServer, *options: str) -> "subprocess.CompletedProcess[str]":
+async def run_pip(folder: Path, server: FileServer, *options: str) -> subprocess.CompletedProcess[str]:
     """Give pip the arguments that pipx would take from the line for `server`, and let it download into `folder`."""
     *_, option, url = await https_command(server.url.removeprefix("https://"))
     words = ["download", "--disable-pip-version-check", "--no-cache-dir", "--retries=0", *options]

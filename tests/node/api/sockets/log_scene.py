@@ -30,7 +30,7 @@ class NoLink:
 class Counted:
     """A stream whose messages are counted."""
 
-    def __init__(self, stream: StreamEnd, scene: "LogScene") -> None:
+    def __init__(self, stream: StreamEnd, scene: LogScene) -> None:
         self._stream = stream
         self._scene = scene
 
@@ -60,7 +60,7 @@ class LogScene:
         self.names: dict[int, str] = {}
         """By the container's id: its name in the engine."""
 
-    async def run(self) -> "LogScene":
+    async def run(self) -> LogScene:
         for number in (1, 2):
             admitted = self.replica.apply(states.admit(number))
             engine = self.engines[admitted.id] = MemoryEngine(self.replica.now_ms)

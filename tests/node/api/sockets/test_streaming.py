@@ -53,7 +53,7 @@ class Scene:
         routes = stream_routes(self.streams, self.replica)
         self.client = Client(self.replica, sockets=routes)
 
-    async def run(self) -> "Scene":
+    async def run(self) -> Scene:
         host = admit_here(self.replica)
         stack = await make_stack(self.client)
         self.service = (await make_service(self.client, stack, startOnCreate=True))["id"]

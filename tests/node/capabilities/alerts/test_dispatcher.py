@@ -52,7 +52,7 @@ class AlertWorld:
     got: list[AlertMessage] = field(default_factory=list)
     running: dict[NodeId, tuple[AlertDispatcher, trio.CancelScope]] = field(default_factory=dict)
 
-    async def begin(self) -> "AlertWorld":
+    async def begin(self) -> AlertWorld:
         add_receiver(self.log, "chat")
         for node in NODES:
             await self.start(node)

@@ -23,7 +23,7 @@ HOSTS = list(grown(4).hosts.values())
 CALLER = PeerCaller(node_id(1), "192.0.2.1")
 
 
-def counters(state: TargetState, link: "OtherHosts") -> BalancerCounters:
+def counters(state: TargetState, link: OtherHosts) -> BalancerCounters:
     async def own(service_id: int) -> BalancerStatus:
         target = TargetStatus(target="a:1", state=state, requests=service_id)
         return BalancerStatus(containers=1, requests=service_id, targets=(target,))

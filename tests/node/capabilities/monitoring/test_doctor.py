@@ -120,7 +120,7 @@ class SickOverlay:
     problem: str | None = None
 
     @property
-    def overlay(self) -> "SickOverlay":
+    def overlay(self) -> SickOverlay:
         return self
 
     async def inspect(self) -> OverlayReport:

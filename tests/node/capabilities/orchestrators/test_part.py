@@ -45,7 +45,7 @@ class NotingKeeper:
     """Does what its host's test says, and notes it."""
 
     name: str
-    host: "KeptHost"
+    host: KeptHost
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         self.host.steps.append(trio.current_time())

@@ -49,7 +49,7 @@ class Port:
         self.dialled.append(await trio.open_tcp_stream("127.0.0.1", self.number))
         return self.dialled[-1]
 
-    async def dial_tls(self, name: str = "h1", **more: ssl.TLSVersion) -> "trio.SSLStream[trio.SocketStream]":
+    async def dial_tls(self, name: str = "h1", **more: ssl.TLSVersion) -> trio.SSLStream[trio.SocketStream]:
         context = ssl.create_default_context(cadata=ca_pem())
         for field, value in more.items():
             setattr(context, field, value)

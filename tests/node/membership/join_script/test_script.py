@@ -129,7 +129,7 @@ def test_script_is_clean_for_shellcheck(tmp_path: Path) -> None:
 
 def run_script(
     tmp_path: Path, stubs: Mapping[str, str], line: str = "", /, **variables: str
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run the script, or a line, with only the given programs, and a few of the system's, on PATH."""
     folder = tmp_path / "bin"
     folder.mkdir()
@@ -208,7 +208,7 @@ async def prepare_token(server: FileServer) -> Any:
 
 async def run_line(
     tmp_path: Path, line: str, more: Mapping[str, str], **variables: str
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run `line` with the real curl on a host without Corral; `more` has further programs of that host."""
     stubs = {**ROOT, **DOCKER, "python3": PYTHON, "sudo": 'exec "$@"', **more}
     stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("mkdir", "chmod", "mktemp", "rm", "seq")}
@@ -217,7 +217,7 @@ async def run_line(
     return await trio.to_thread.run_sync(partial(run_script, tmp_path, stubs, line, **variables))
 
 
-async def paste(tmp_path: Path, altered: str | None, **more: str) -> "subprocess.CompletedProcess[str]":
+async def paste(tmp_path: Path, altered: str | None, **more: str) -> subprocess.CompletedProcess[str]:
     """Run the line of one node against a server with the answers of another, of which one is altered."""
     with serve_files() as server:
         made = await prepare_token(server)

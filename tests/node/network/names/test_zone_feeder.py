@@ -43,7 +43,7 @@ class FakeServer:
     problem: str = ""
     failure: Exception = field(default_factory=lambda: ControlError("no DNS server answers"))
 
-    async def find(self, options: ServerOptions) -> "FakeServer":
+    async def find(self, options: ServerOptions) -> FakeServer:
         await self._reach()
         self.found += 1
         return self

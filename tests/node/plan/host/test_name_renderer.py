@@ -209,7 +209,7 @@ def test_links_that_lead_nowhere_are_followed_with_pauses() -> None:
     rendered = [0]
     for _ in renderer.services.render(names, [], lambda name: None):
         rendered.append(len(renderer.services._given))
-    assert max(map(sub, rendered[1:], rendered), default=40) <= 4
+    assert max(map(sub, rendered[1:], rendered, strict=False), default=40) <= 4
     assert rendered[-1] >= 36
 
 

@@ -6,7 +6,6 @@ host acts on a state that may be old.
 
 from collections.abc import Callable
 from random import Random
-from typing import TypeVar
 
 import msgspec
 import pytest
@@ -38,8 +37,6 @@ SEEDS = range(30)
 HOSTS = 7
 SETTLE_ROUNDS = 40
 DEV, TEST = DEFAULT_ENVIRONMENT_ID, 7
-
-T = TypeVar("T")
 
 
 NODES = [node_id(number) for number in range(1, HOSTS + 1)]
@@ -161,7 +158,7 @@ def read(life: Life, private: bytes, environment_id: int) -> dict[int, str]:
     return found
 
 
-def attempt(opens: Callable[..., T], *arguments: object) -> T | None:
+def attempt[T](opens: Callable[..., T], *arguments: object) -> T | None:
     try:
         return opens(*arguments)
     except AuthenticityError:

@@ -105,7 +105,7 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
     """Expiry time of the cluster's CA, if known."""
 
     @classmethod
-    def of(cls, replica: Replica) -> "LocalView":
+    def of(cls, replica: Replica) -> LocalView:
         """Build a view from a replica's Raft and gossip status."""
         group = replica.consensus
         return cls(node=group.node, voters=group.voters, members=dict(replica.members), stale_since=group.stale_since)
