@@ -16,7 +16,7 @@ from random import Random
 
 import trio
 
-from node.commands import AnyCommand, Command, CreatePullTask, RemoveHost
+from node.commands import AnyCommand, RemoveHost
 from node.consensus.caught_up import CatchUpTracker
 from node.consensus.clocks import VoterClocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -35,12 +35,10 @@ from node.consensus.ports import Storage, StoreFailedError, Transport as Transpo
 from node.consensus.proposals import SUBMIT, Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
-from node.model import Done, Refused, RefusedError, State
-from node.model.features import needed_level, without_new_fields
+from node.model import Done, Refused, State
 from node.parts import Part
 from node.peers.rpc import RpcHandler
 from node.plan.host.problems import Problem
-from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
 from node.runtime.alarm import DeadlineTimer
 from node.runtime.error_groups import first_error
@@ -49,7 +47,6 @@ from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from node.runtime.supervisor import Supervisor
 from node.state import encode_state
-from node.state.rules.unfinished_upgrade import with_safeguards
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
@@ -471,23 +468,8 @@ class Consensus(LocalReplica):
         Raises RefusedError if it is refused, Unavailable if this node takes no changes now, and OutcomeUnknown if it is
         not confirmed within `timeout` seconds; it may then still take effect.
 
-        A host's report loses the fields that are above the cluster's feature level. After a RemoveHost, this also waits
-        briefly for that host to lose its vote. Below feature level 5 the command is proposed `with_safeguards`.
+        After a RemoveHost, this also waits briefly for that host to lose its vote.
         """
-        if self._machine.state is not None:
-            command = with_safeguards(self._machine.state, command)
-        if (
-            isinstance(command, Command)
-            and (command.SUBMITTED_BY == "host" or isinstance(command, CreatePullTask))
-            and self._check_feature_level(command) is not None
-        ):
-            # A host's report cannot wait for the upgrade of the others, and a pull need not.
-            command = without_new_fields(command, self.state.feature_level)
-        # The leader checks this too.  But one of an earlier release cannot read the command, nor name hosts to upgrade.
-        if (refused := self._check_feature_level(command)) is not None:
-            if not self.is_current:
-                raise Unavailable("this host has just started and is still catching up; try again shortly")
-            raise RefusedError(refused.code, refused.message)
         done = await self._proposals.submit(command, timeout=timeout)
         if isinstance(command, RemoveHost) and (host := self.state.hosts.get(command.id)) is not None:
             await self._group.wait_without_vote(host.node)
@@ -495,25 +477,14 @@ class Consensus(LocalReplica):
 
     def _validate(self, commands: Mapping[str, AnyCommand], at: int) -> Verdicts:
         """Return for each command what may be proposed, or why it is refused."""
-        leads, state = self.leads_currently, self._machine.state
+        leads = self.leads_currently
         refused: dict[str, Refused | None] = {}
-        if state is not None and any(needed_level(command) > state.feature_level for command in commands.values()):
-            whys = {each: self._check_feature_level(command) for each, command in commands.items()}
-            # An earlier leader may have raised the level and ordered the same change: then a refusal would be wrong.
-            refused = {each: why if leads else None for each, why in whys.items() if why is not None}
         if leads and self._snapshots.is_log_full:
             refused |= self._snapshots.refusals(commands)
         if not refused:
             return self._machine.validate(commands, at, leads=leads)
         known = {each: command for each, command in commands.items() if each not in refused}
         return {**self._machine.validate(known, at, leads=leads), **refused}
-
-    def _check_feature_level(self, command: AnyCommand) -> Refused | None:
-        """Return which upgrade a command has to wait for; None if all hosts can read it."""
-        state = self._machine.state
-        if state is None or (level := needed_level(command)) <= state.feature_level:
-            return None
-        return Refused("Conflict", explain_needed_level(state, self.members, level))
 
     def _wake_up(self) -> None:
         self._wake.set()
@@ -541,7 +512,7 @@ class Consensus(LocalReplica):
         try:
             self._feed(raft)
             output = raft.take_output()
-        except (BrokenCoreError, MemoryError):
+        except BrokenCoreError, MemoryError:
             raise
         except Exception as error:
             self._core.note_other(trio.current_time())

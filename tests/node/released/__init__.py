@@ -1,1 +1,0 @@
-"""What each released feature level consists of."""
