@@ -24,6 +24,7 @@ from node.state.confinement import check_confined
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
 from node.state.indexes import Indexes, is_counter_update
+from node.state.ownership import why_taken
 from node.state.plans import apply_plan
 from node.state.protection import Protection, newly_confined
 from node.state.rules.bounds import check_bounds
@@ -224,6 +225,8 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
     check_bounds(command, txn.changed_since(before), txn.feature_level)
     system_stacks.check_system_stack(txn, command, txn.changed_since(before))
     sync_selected_links(txn, txn.changed_since(before))
+    if command.SUBMITTED_BY == "user" and (why := why_taken(txn.view(), txn.changed_since(before))):
+        raise RefusedError("NotUnique", why)
     if protection is not None:
         if command.is_restricted:
             protection.check(txn.view(), txn.changed_since(before))

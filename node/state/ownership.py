@@ -2,11 +2,12 @@
 
 The state's records decide: the services and containers that use a thing, the services that have left a volume on a
 host, and a secret's owner. A name never overrides them. It matters only where no record names a stack: there a key
-gets only the names that `node compose` gives its own stack, or it could take those of a later stack in advance.
+gets only the names that `node compose` gives its own stack, or it could take those of a later stack in advance. Some
+of these fit a later stack too, as `shop_eu_db` does: that stack is then refused the name, whoever deploys it.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -41,6 +42,25 @@ def why_not_owned(state: State, stack: Stack, written: Sequence[tuple[Any, Any]]
                 why = "another stack runs an image that was built on a host under that tag"
                 return f"a key for one stack cannot pull {image[:80]!a}, since {why}: use another tag, or ask a member"
     return None
+
+
+def why_taken(state: State, written: Iterable[tuple[Any, Any]]) -> str | None:
+    """Return why a stack may not begin to use a name as its own: one with a shorter name has it as its own already."""
+    services = [(old, new) for old, new in written if isinstance(new, Service)]
+    for old, new in services:
+        stack = state.stacks[new.stack_id]
+        if "-" in stack.name:  # Otherwise no other stack's prefix begins its own.
+            owners = _Owners(state, stack, {after.id: before for before, after in services})
+            for field, name in sorted(_wanted(state, stack, old, new)):
+                if other := owners.earlier_namesake(field, name):
+                    what = f"the stack {other.name} has a {_NOUNS[field]} called {name[:60]!a} too"
+                    return f"{what}, and the two would share it: give this one another name, or remove that one"
+    return None
+
+
+def _prefixes(name: str) -> set[str]:
+    """Return the stacks for which `node compose` could choose `name`. The project `a_b` is the stack `a-b`."""
+    return {lowercase(name[:at]).replace("_", "-") for at, char in enumerate(name) if char in "_."}
 
 
 def _uses(state: State, row: Service | Container) -> set[Use]:
@@ -88,6 +108,15 @@ class _Owners:
             return True
         return self._namesake(name) == self._stack.id
 
+    def earlier_namesake(self, field: str, access: str) -> Stack | None:
+        """Return a stack that has taken a name as its own before this one, which the name fits better."""
+        name = base_volume_name(access)
+        if len(prefixes := _prefixes(name)) < 2 or self._namesake(name) != self._stack.id:
+            return None
+        holders = self._holders.get((field, name), set())
+        stacks = (self._state.stacks.get(each) for each in sorted(holders) if self._stack.id not in holders)
+        return next((each for each in stacks if each and lowercase(each.name) in prefixes), None)
+
     def _rows(self) -> Iterator[Service | Container]:
         services = (self._replaced.get(key, row) for key, row in self._state.services.items())
         alone = (row for row in self._state.containers.values() if row.service_id is None)
@@ -118,8 +147,8 @@ class _Owners:
         return found
 
     def _namesake(self, name: str) -> int | None:
-        """Return the stack for which `node compose` would choose `name`. The project `a_b` is the stack `a-b`."""
-        prefixes = {lowercase(name[:at]).replace("_", "-") for at, char in enumerate(name) if char in "_."}
+        """Return the stack that fits `name` best."""
+        prefixes = _prefixes(name)
         stacks = (row for row in self._state.stacks.values() if row.environment_id == self._stack.environment_id)
         fitting = [(len(row.name), row.id) for row in stacks if row.removed is None and lowercase(row.name) in prefixes]
         return max(fitting)[1] if fitting else None

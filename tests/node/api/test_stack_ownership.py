@@ -90,6 +90,18 @@ async def test_kept_volume_belongs_to_the_stack_that_has_left_it(site, name, use
     assert (await create(site, volume(name))).status == status
 
 
+@pytest.mark.parametrize("body", [volume("shop_eu_db"), mounted("shop_eu_db"), network("shop_eu_db")])
+async def test_later_stack_does_not_share_what_a_key_has_taken_under_its_name(site, body):
+    assert (await site.ask("POST", "secrets", {"name": "shop_eu_db", **VALUE})).status == 201
+    assert (await create(site, body)).status == 201
+    root = site.world.root
+    later, other = [await root.make(STACKS, {"name": name}) for name in ("shop-eu", "shop-backups")]
+    answer = await root.post(f"{INSIDE}/services", {"name": "db", "environmentId": later["id"], **body})
+    assert (answer.status, "the stack shop has a" in answer.body.get("detail", "")) == (422, True)
+    await make_service(root, later, "db", **volume("shop_eu_data"))
+    await make_service(root, other, "reader", **body)
+
+
 async def test_key_writes_only_the_secrets_of_its_stack(site):
     for body in ({"value": "bWluZQ=="}, {"description": "mine"}):
         assert (await site.ask("PUT", "shop_admin_key", body)).status == 403
