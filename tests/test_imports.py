@@ -54,6 +54,7 @@ HOMES = {
         "node/capabilities/domains/acme/dns_queries.py",
     ),
     "yaml": ("node/compose/syntax.py",),
+    "tree_sitter": ("node/capabilities/volumes/backups/shell_steps.py",),
     "cronsim": ("node/model/cron.py",),
     "zoneinfo": ("node/model/cron.py",),
     "bcrypt": ("node/auth/passwords.py",),

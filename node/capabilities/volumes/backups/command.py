@@ -6,6 +6,7 @@ import trio
 
 from node.model import Container
 from node.ports import EngineError, ExecSpec, StreamingEngine
+lazy from node.capabilities.volumes.backups.shell_steps import with_checked_steps
 
 MAX_OUTPUT_TAIL_BYTES = 300
 """How much of the end of the command's output is kept for the task's message."""
@@ -21,8 +22,8 @@ exit 2
 
 
 def strict_shell(command: str) -> tuple[str, ...]:
-    """Return the arguments that run a shell command with `set -e -o pipefail`, or fail if the image cannot do that."""
-    return "sh", "-c", _STRICT_SHELL, "sh", command, "has-pipe" if _PIPE.search(command) else ""
+    """Return the arguments that run a shell command up to its first failed step, or fail if the image cannot tell."""
+    return "sh", "-c", _STRICT_SHELL, "sh", with_checked_steps(command), "has-pipe" if _PIPE.search(command) else ""
 
 
 async def run_command(engine: StreamingEngine, container: Container, command: str, timeout: float) -> str:

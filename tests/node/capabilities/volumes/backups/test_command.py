@@ -26,15 +26,39 @@ def run(request, tmp_path):
 
 @pytest.mark.parametrize(
     "command",
-    ["false | gzip >$PGDATA/all.gz", "false; true", "false\ntrue", "true && false|gzip >$PGDATA/a", "a=$(false); true"],
+    [
+        *("false | gzip >$PGDATA/all.gz", "false; true", "false\ntrue", "true && false|gzip >$PGDATA/a"),
+        *("false && true; true", "false && true # é\ntrue", "false >$PGDATA/a && true >$PGDATA/b; true"),
+        *("[ -d / ] && false && true; true", "false || false && true; true", "true && { false; true; }; true"),
+        *("for a in 1 2; do false && true; true; done", "if true; then false && true; true; fi"),
+        *("(false && true; true)", "case a in a) false && true; true;; esac", "f() { false && true; true; }; f"),
+        "false <<END && true\ntext\nEND\ntrue",
+        *("a=$(false); true", "echo $(false)", 'echo "a $(false; true)"', "echo `false`", "export a=$(false)"),
+        *("echo $(false && true; true)", "for a in $(false); do true; done", "echo $(echo $(false))"),
+    ],
 )
 def test_command_fails_with_any_of_its_steps(run, command):
-    assert run(command).returncode != 0
+    done = run(f"{command}\necho the end")
+    assert (done.returncode != 0, "the end" in done.stdout, "yntax" in done.stderr) == (True, False, False)
 
 
-@pytest.mark.parametrize("command", ['echo "it\'s" >"$PGDATA/all.sql"', "false || true", "if false; then false; fi"])
-def test_command_without_a_failed_step_succeeds(run, command):
-    assert run(command).returncode == 0
+@pytest.mark.parametrize(
+    "command",
+    [
+        *('echo "it\'s" >"$PGDATA/all.sql"', "false || true", "if false; then false; fi", "! false; true"),
+        *("false && true || true", "if false && true; then false; fi", "while false && true; do false; done"),
+        *("[ -f /none ] && false; echo a", "test -f /none && [ a ] && false; echo a", "true && echo a; echo b"),
+        *("echo 'false && a; $(b)'", 'echo "$(echo a && echo b)" `echo c` $((1 && 0))', "echo a && echo b # c"),
+        *("a=$(false) || echo b", 'if [ -z "$(false)" ]; then echo a; fi', "echo $(false || echo a)"),
+        *("false && true & echo a", "case a in a) true && echo b;; esac", "echo `true && echo a`"),
+        "read a <<END && echo $a\n$(echo b) && c\nEND\necho d",
+        "read a <<'END'\n$(false) && c\nEND\necho $a",
+    ],
+)
+def test_command_without_a_failed_step_does_what_it_does_in_any_shell(run, command, tmp_path):
+    plain = subprocess.run(["sh", "-c", command], env={"PGDATA": str(tmp_path)}, capture_output=True, text=True)
+    done = run(command)
+    assert (done.returncode, done.stdout, done.stderr) == (0, plain.stdout, "")
 
 
 def test_good_pipe_succeeds_unless_no_shell_could_tell(run, tmp_path):
