@@ -11,9 +11,9 @@ from typing import Literal
 
 VERSION = "0.5.0"
 FEATURE_LEVEL = 6
-"""The highest feature level (cluster-wide protocol version) that this release supports.
+"""The format of the state and the log, which the API calls the feature level.
 
-Everything added since the last release requires this level: see node/model/features.py.
+The first change of a row, a command or a handler after a release raises it: see node/migrations.
 """
 
 JOIN_TOKEN_HOURS = 24

@@ -12,7 +12,6 @@ import msgspec
 
 from protocol.join import Finding, JoinFacts, JoinInfo, JoinRefused, KernelFeatures, RefusalCode, TokenProof
 from protocol.tokens import ParsedToken, is_expired, secret_matches, token_secret_hash
-from protocol.wire import OLDEST_FEATURE_LEVEL
 
 CLOCK_WARN_SECONDS = 5.0
 """A clock difference from the cluster above this causes a warning."""
@@ -196,28 +195,12 @@ def check_docker(api: str, version: str) -> Finding:
 
 
 def check_release(facts: JoinFacts, cluster: ClusterFacts) -> Finding:
-    """Compare the feature levels of the joining host and of the cluster.
-
-    Fail if the host's level is lower, or if the cluster's is below OLDEST_FEATURE_LEVEL. Warn if the host's is higher.
-    """
-    if cluster.feature_level < OLDEST_FEATURE_LEVEL:
-        what = f"the cluster (level {cluster.feature_level}) is too old for release {facts.version}"
-        return Finding("release", "fail", what, "install the cluster's release here, or upgrade the cluster first")
-    if facts.feature_level < cluster.feature_level:
-        return Finding(
-            "release",
-            "fail",
-            f"release {facts.version} (level {facts.feature_level}) is older than the cluster "
-            f"({cluster.version}, level {cluster.feature_level})",
-            f"install release {cluster.version} on this host",
-        )
-    if facts.feature_level > cluster.feature_level:
-        return Finding(
-            "release",
-            "warn",
-            f"release {facts.version} is newer than the cluster ({cluster.version}); its new features stay off",
-            "upgrade the other hosts too",
-        )
+    """Fail unless the release of the joining host writes the cluster's format."""
+    if facts.feature_level != cluster.feature_level:
+        age = "older" if facts.feature_level < cluster.feature_level else "newer"
+        what = f"release {facts.version} (format {facts.feature_level}) is {age} than the cluster"
+        advice = f"install release {cluster.version} on this host{', or upgrade the cluster' if age == 'newer' else ''}"
+        return Finding("release", "fail", f"{what} ({cluster.version}, format {cluster.feature_level})", advice)
     return Finding("release", "ok", facts.version)
 
 

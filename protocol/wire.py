@@ -12,11 +12,6 @@ import msgspec
 from protocol.errors import DecodeError
 
 WIRE_VERSION: Final = 1
-OLDEST_FEATURE_LEVEL: Final = 4
-"""The lowest feature level of a cluster that this release can be part of.
-
-A cluster's feature level is the version of the feature set that all of its hosts support.
-"""
 MAX_FRAME_BYTES: Final = 4 * 1024 * 1024
 """Maximum size of an envelope on a stream, not counting its length prefix."""
 MAX_KIND: Final = 255

@@ -36,6 +36,7 @@ from node.capabilities.keys.secret_comparer import SecretComparer
 from node.capabilities.keys.secret_keys import KeyDistributor
 from node.capabilities.metadata.server import MetadataServer
 from node.capabilities.redeploys.redeployer import Redeployer
+from node.capabilities.self_upgrade.fallback import UpgradeFallback
 from node.capabilities.self_upgrade.upgrader import Upgrader
 from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.consensus.leader_loop import LeaderLoop
@@ -164,7 +165,7 @@ class Node:
         """The API is last, so that a node whose API answers is usable."""
         base, guard, certificate = self._base, self._host.guard, self._membership.api_certificate
         served = (self._context, self._feed, self._host.streams)
-        parts = [certificate.part, self._feed.part, self.upgrader.part]
+        parts = [certificate.part, self._feed.part, self.upgrader.part, UpgradeFallback(base.consensus).part]
         if guard is not None:
             route = partial(container_route, *served)
             domain = ApiDomainServer(base.me, base.consensus, partial(api_routes, *served))

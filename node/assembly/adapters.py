@@ -31,6 +31,7 @@ from node.installation.layout import running_release
 from node.membership.claims import LocationFingerprint, fingerprint_location
 from node.membership.conversation import AnonymousConnection, connect_as_stranger
 from node.membership.preflight import FindFirewall, find_no_firewall
+from node.migrations.reading import Fold
 from node.model import HealthCheck
 from node.network.addresses import AdvertiseAddressError, has_address, local_interfaces, pick_advertise_address
 from node.network.dialing import Dial, dial_any, dial_loopback
@@ -155,6 +156,8 @@ class Adapters:
     supervisor: Supervisor = field(default_factory=Supervisor)
     make_link: Callable[[TlsContexts, LinkHooks, InvalidInputLog], Link] = Link
     make_consensus: Callable[..., Consensus] = Consensus
+    fold: Fold | None = None
+    """Applies log entries of earlier formats; by default the released cores do, in a child process."""
     timing: Timing = TIMING
     gossip_timing: SwimTiming = GOSSIP_TIMING
     limits: Limits = DEFAULT_LIMITS

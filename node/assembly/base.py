@@ -136,6 +136,7 @@ class BaseParts:
             on_unreadable=self.link.drop,
             before_part=self.later.claim,
             keep_old=partial(back_up_log, folder.log_file),
+            fold=adapters.fold,
         )
 
     @property

@@ -1,15 +1,12 @@
-"""Raft log commands about the cluster itself.
-
-The feature level is a version number for commands and fields. The cluster uses only a level that the releases of all
-its hosts support.
-"""
+"""Raft log commands about the cluster itself."""
 
 from node.commands.command import Command
+from node.config import FEATURE_LEVEL
 from node.model import OverlayMode
 from protocol.ids import NodeId
 
 
-class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=False, tag=True):
     """Create the cluster record and the environment `Default` (id 5). This is every cluster's first command."""
 
     SUBMITTED_BY = "leader"
@@ -24,18 +21,16 @@ class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Prefix length of each host's own subnet inside `overlay_network`."""
     open_access: bool = False
     """Whether access control is off, so that the API needs no authentication."""
-    feature_level: int = 1
-    """The feature level of the first host's release: there is no other host yet."""
+    feature_level: int = FEATURE_LEVEL
+    """The format with which the log begins. Every later release reads this field."""
 
 
-class RaiseFeatureLevel(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Raise the cluster's feature level, once every host has reported that it supports the new one."""
+class MigrateState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """The barrier of an upgrade: from this entry on, the log has the format `level`. Every later release reads it."""
 
     SUBMITTED_BY = "leader"
 
     level: int
-    hosts: tuple[int, ...]
-    """Ids of the hosts known to support `level`. The command is refused if another host has joined since."""
 
 
 class SetSetting(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

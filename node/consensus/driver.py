@@ -10,13 +10,15 @@ A generation is one Raft group in the cluster's life. Recovering from a lost quo
 
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from random import Random
 
 import trio
 
-from node.commands import AnyCommand, RemoveHost
+from node.commands import AnyCommand, RemoveHost, decode_proposal
+from node.config import FEATURE_LEVEL
 from node.consensus.caught_up import CatchUpTracker
 from node.consensus.clocks import VoterClocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -34,10 +36,12 @@ from node.consensus.pause_detector import PauseDetector
 from node.consensus.ports import Storage, StoreFailedError, Transport as Transport
 from node.consensus.proposals import SUBMIT, Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
-from node.consensus.state_machine import StateMachine
+from node.consensus.state_machine import StateMachine, split_at_barrier
+from node.migrations.reading import Fold, StoredState, fold_entries
 from node.model import Done, Refused, State
 from node.parts import Part
 from node.peers.rpc import RpcHandler
+from node.plan.barrier import are_changes_paused, explain_pause, is_before_barrier, may_propose
 from node.plan.host.problems import Problem
 from node.ports import MemberView, Offload, Unavailable
 from node.runtime.alarm import DeadlineTimer
@@ -46,12 +50,12 @@ from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from node.runtime.supervisor import Supervisor
-from node.state import encode_state
+from node.state import apply_proposals
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
-from protocol.raft.messages import Config, RaftMessage, unwrap
+from protocol.raft.messages import Config, Entry, EntryKind, RaftMessage, unwrap
 from protocol.raft.vocabulary import (
     DEFAULT_LIMITS,
     ConfigChanged,
@@ -77,8 +81,11 @@ COPY_RETRY = 1.0
 A node makes this backup before it switches to a new generation.
 """
 
-BackUpLog = Callable[[int, SavedState, Snapshot], None]
-"""Backs up the old log and state, given the number of the generation that is about to replace them.
+PAUSE_RETRY = 5.0
+"""Seconds after which a client should repeat a change that an upgrade has paused."""
+
+BackUpLog = Callable[[str, SavedState, Snapshot], None]
+"""Backs up the old log and state, given what is about to replace them: `recovery-GENERATION` or `format-NUMBER`.
 
 It blocks, and raises StoreFailedError or OSError.
 """
@@ -120,7 +127,8 @@ class Consensus(LocalReplica):
         supervisor: Supervisor | None = None,
         on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None,
         before_part: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
-        keep_old: BackUpLog = lambda generation, saved, snapshot: None,
+        keep_old: BackUpLog = lambda occasion, saved, snapshot: None,
+        fold: Fold | None = None,
     ) -> None:
         """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
@@ -137,6 +145,10 @@ class Consensus(LocalReplica):
             cut=lambda entries: self._group.state_check.cut(entries),
             on_result=lambda proposal, result: self._proposals.note_applied(proposal, result),
             on_progress=lambda: self._group.note_applied(),
+            on_installed=lambda state: self._proposals.note_installed(state),
+            offload=offload,
+            fold=fold,
+            before_barrier=self._back_up_before_barrier,
         )
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self.fence = GenerationFence(self._context.state)
@@ -186,7 +198,9 @@ class Consensus(LocalReplica):
         """Alarm messages for the operator, each with its remedy."""
         parts = (self._disk, self.crash_loop, self._core, self._snapshots, self._group, self._machine)
         clocks = self._clocks.alarms(self._me, *self._times())
-        return (*(alarm for part in parts for alarm in part.alarms), *clocks)
+        state = self._machine.state
+        pause = (explain_pause(state, self.members),) if state is not None and is_before_barrier(state) else ()
+        return (*(alarm for part in parts for alarm in part.alarms), *clocks, *pause)
 
     @property
     def why_disk_fails(self) -> str | None:
@@ -261,15 +275,36 @@ class Consensus(LocalReplica):
 
     async def back_up_old_data(self, generation: int) -> None:
         """Back up the state and the log before the new `generation` replaces them. Raises Unavailable on failure."""
-        if (state := self._machine.state) is None:
+        if self._machine.state is None:
             return
         saved = self.raft.saved_from(self._machine.index)
         if saved.snapshot is not None:
-            snapshot = Snapshot(saved.snapshot, await self._offload(encode_state, state))
+            snapshot = Snapshot(saved.snapshot, await self._machine.encode())
             try:
-                await self._offload(self._keep_old, generation, saved, snapshot)
+                await self._offload(self._keep_old, f"recovery-{generation}", saved, snapshot)
             except (StoreFailedError, OSError) as error:
                 raise Unavailable(f"no copy of the old data can be kept: {error}") from None
+
+    async def _back_up_before_barrier(self) -> None:
+        """Keep the last state of the earlier format, as a log file that the earlier release can start from."""
+        if (raft := self._context.raft) is None or self._machine.index < raft.snapshot_index:
+            return  # This start reads the barrier from the disk, so an earlier run has met it.
+        saved = replace(raft.saved_from(self._machine.index), entries=())
+        assert saved.snapshot is not None
+        snapshot = Snapshot(saved.snapshot, await self._machine.encode())
+        try:
+            await self._offload(self._keep_old, f"format-{FEATURE_LEVEL}", saved, snapshot)
+        except (StoreFailedError, OSError) as error:
+            log.warning("no copy of the state from before the upgrade is kept on this host: %s", error)
+
+    async def replay(self, entries: Sequence[Entry]) -> State:
+        """Return the state after entries that follow the applied ones; raises FoldError or UNREADABLE."""
+        state, old = self.state, self._machine.old
+        before, after = split_at_barrier(entries) if old is not None else ((), entries)
+        if commands := [each.data for each in before if each.kind is EntryKind.COMMAND]:
+            state = (await self._offload(fold_entries, self._machine.fold, old, commands)).state
+        proposals = [decode_proposal(each.data) for each in after if each.kind is EntryKind.COMMAND]
+        return (await self._offload(apply_proposals, state, proposals)).state or state
 
     @property
     def is_founding(self) -> bool:
@@ -295,6 +330,10 @@ class Consensus(LocalReplica):
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Load the disk and drive the core until cancelled; start again after each failure of the disk or the core."""
+        with closing(self._machine):
+            await self._run(task_status)
+
+    async def _run(self, task_status: trio.TaskStatus[None]) -> None:
         began = trio.current_time()
         raft = await self._make_core()
         await self._before_part()
@@ -470,6 +509,8 @@ class Consensus(LocalReplica):
 
         After a RemoveHost, this also waits briefly for that host to lose its vote.
         """
+        if why := self._why_paused(command):
+            raise Unavailable(why, retry_after=PAUSE_RETRY)
         done = await self._proposals.submit(command, timeout=timeout)
         if isinstance(command, RemoveHost) and (host := self.state.hosts.get(command.id)) is not None:
             await self._group.wait_without_vote(host.node)
@@ -479,12 +520,23 @@ class Consensus(LocalReplica):
         """Return for each command what may be proposed, or why it is refused."""
         leads = self.leads_currently
         refused: dict[str, Refused | None] = {}
+        for each, command in commands.items():
+            if why := self._why_paused(command):
+                # An earlier leader may have ended the pause and ordered the same change: then a refusal would be wrong.
+                refused[each] = Refused("Service Unavailable", why) if leads else None
         if leads and self._snapshots.is_log_full:
             refused |= self._snapshots.refusals(commands)
         if not refused:
             return self._machine.validate(commands, at, leads=leads)
         known = {each: command for each, command in commands.items() if each not in refused}
         return {**self._machine.validate(known, at, leads=leads), **refused}
+
+    def _why_paused(self, command: AnyCommand) -> str | None:
+        """Return why an upgrade holds a command back, or None."""
+        state = self._machine.state
+        if state is None or not are_changes_paused(state) or may_propose(state, command):
+            return None
+        return explain_pause(state, self.members)
 
     def _wake_up(self) -> None:
         self._wake.set()
@@ -574,15 +626,23 @@ class Consensus(LocalReplica):
             await self._save(output, late, raft.commit_index)
         else:
             async with self._snapshots.lock:
-                state = await self._snapshots.read(output.install)
+                stored = await self._snapshots.read(output.install)
                 await self._save(output, late, raft.commit_index)
                 failpoint("consensus.mid-install")
-                self._install(output.install.meta.index, state, replaces=output.install.replaces)
-        await self._machine.apply(output.apply)
+                self._install(output.install.meta.index, stored, replaces=output.install.replaces)
+        await (self._machine.apply if self._machine.old is None else self._apply_old)(output.apply)
         if output.load_snapshot:
             self._snapshots.begin_loading(nursery, self.supervisor)
         self._note_events(raft, output)
         self._snapshots.begin_if_due(nursery, self.supervisor)
+
+    async def _apply_old(self, entries: Sequence[Entry]) -> None:
+        """Apply entries of an earlier format, which takes as long as a snapshot does, and so needs keepalives."""
+        self._keepalives.begin_write()
+        try:
+            await self._machine.apply(entries)
+        finally:
+            self._keepalives.end_write()
 
     async def _save(self, output: Output, late: Sequence[Envelope], commit: Index) -> None:
         """Write the output to the disk if it has anything to save; then send the messages that had to wait."""
@@ -635,15 +695,14 @@ class Consensus(LocalReplica):
         await self._machine.apply([entry for entry in saved.entries if entry.index <= commit])
         self._commit_on_disk = commit
 
-    def _install(self, index: Index, state: State, *, replaces: bool = False) -> None:
+    def _install(self, index: Index, stored: StoredState, *, replaces: bool = False) -> None:
         """Install a snapshot's state.  An older one is installed only if it `replaces` a diverged state.
 
         After a start the core does not know how much has been applied.
         """
         self._snapshots.note_installed(index)
         if replaces or index >= self._machine.index:
-            self._machine.install(index, state)
-            self._proposals.note_installed(state)
+            self._machine.install(index, *stored)
 
 
 def output_replacing_all(snapshot: Snapshot) -> Output:

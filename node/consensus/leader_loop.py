@@ -8,21 +8,23 @@ those of Ongaro's Raft dissertation.
 
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from math import inf
 from random import Random
 
 import trio
 
-from node.commands import Batch, RewindTimers, SealCaKey, SingleCommand
+from node.commands import Batch, MigrateState, RewindTimers, SealCaKey, SingleCommand
+from node.config import FEATURE_LEVEL
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import RefusedError, State, host_of_node
 from node.model.hosts import VOTE_LABEL
 from node.parts import Part
+from node.plan.barrier import are_changes_paused, is_barrier_due, may_propose
 from node.plan.host.problems import nodes_with_problems, read_only_nodes
 from node.plan.leader.builder import Failure
-from node.plan.leader.features import plan_feature_level
-from node.plan.leader.hosts import next_down_in
+from node.plan.leader.hosts import mark_host, next_down_in
 from node.plan.leader.members import drained_nodes, plan_members
 from node.plan.leader.quotas.limits import commands_within_quota
 from node.plan.leader.rounds import ClusterView, Planner, Round
@@ -99,8 +101,6 @@ class LeaderLoop:
         self._idle_inputs: object = None
         self._idle_until = -inf
         self._planner = Planner()
-        self._planned_level = 0
-        """The feature level of the last round."""
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
 
@@ -138,6 +138,8 @@ class LeaderLoop:
         ages = {node: now - since - JOIN_GRACE for node, since in self._absent_since.items()}
         ages |= {node: now - since for node, since in dead_since.items()}
         lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
+        if are_changes_paused(state):
+            return await self._carry_upgrade_on(state, ClusterView(dead_for=ages, lost=lost))
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         own = (*self._plan_seals(state), *self._plan_upgrade(state))
         commands = commands_within_quota(self._consensus.quotas.usage, state, (*own, *planned.commands))
@@ -152,6 +154,21 @@ class LeaderLoop:
         if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
             return min(IDLE_INTERVAL, timer)
         return min(BUSY_INTERVAL, timer, max(MIN_INTERVAL, now + next_down_in(ages, lost) - trio.current_time()))
+
+    async def _carry_upgrade_on(self, state: State, view: ClusterView) -> float:
+        """Run a round while changes are paused: only hosts and the upgrade are planned, and at last the barrier."""
+        consensus, self._planner = self._consensus, Planner()
+        if is_barrier_due(state, consensus.members, consensus.raft.config.voters, view.dead_for):
+            with suppress(RefusedError, Unavailable):
+                await consensus.submit(MigrateState(level=FEATURE_LEVEL))
+                log.info("the state is migrated to format %d: changes resume", FEATURE_LEVEL)
+                return 0
+        else:
+            marks = (mark_host(each, view.dead_for, view.lost) for each in state.hosts.values() if each.removed is None)
+            planned = (*filter(None, marks), *self._plan_upgrade(state))
+            if commands := tuple(each for each in planned if may_propose(state, each)):
+                await self._submit_round(commands, plan_number(state))
+        return BUSY_INTERVAL
 
     def _find_dead(self, state: State, now: float) -> Mapping[NodeId, float]:
         """Return the dead nodes, and since when.
@@ -176,7 +193,7 @@ class LeaderLoop:
             await trio.sleep(RETRY_AFTER)
 
     async def _reconcile_members(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
-        """Reconcile Raft membership and the feature level; return whether neither has work pending.
+        """Reconcile Raft membership; return whether it has no work pending.
 
         This reads every host, so a large, stable cluster does it only every IDLE_INTERVAL unless its inputs change.
         """
@@ -189,7 +206,6 @@ class LeaderLoop:
         self._note_absent(state, now, responsive=peers.keys() - missed_since(peers, {}, now).keys())
         self._note_read_only(now)
         is_at_rest = await self._reconcile_group(state, dead_since, now)
-        is_at_rest &= not await self._raise_feature_level(state)
         self._idle_inputs, self._idle_until = facts, now + IDLE_INTERVAL if is_at_rest else -inf
         return is_at_rest
 
@@ -210,24 +226,10 @@ class LeaderLoop:
         is_settled = raft.is_config_committed and not waits and self._consensus.problem is None
         return is_settled and all(peer.is_caught_up for peer in raft.peers(now).values())
 
-    async def _raise_feature_level(self, state: State) -> bool:
-        """Raise the cluster's feature level to what all hosts know; return whether it was lower.
-
-        The command gets its own entry: an earlier release applies that entry, and stops after it.
-        """
-        commands = await in_slices(plan_feature_level(state, self._consensus.members))
-        for command in commands:
-            try:
-                await self._consensus.submit(command)
-                log.info("all hosts know feature level %d: the cluster now uses it", command.level)
-            except (RefusedError, Unavailable) as error:
-                log.info("the cluster's feature level is not raised yet: %s", error)
-        return bool(commands)
-
     def _plan_upgrade(self, state: State) -> Sequence[SingleCommand]:
         """Return the next step in an upgrade of Corral itself, but none while the voters change."""
         consensus, now = self._consensus, trio.current_time()
-        if not (state.cluster.is_level_held and consensus.leads_currently and consensus.raft.is_config_committed):
+        if not (state.cluster.upgrade and consensus.leads_currently and consensus.raft.is_config_committed):
             return ()
         peers = consensus.raft.peers(now)
         missing = missed_since(peers, self._dead_since(), now).keys() | self._read_only_since.keys()
@@ -236,8 +238,6 @@ class LeaderLoop:
 
     async def _plan_state(self, state: State, view: ClusterView) -> Round:
         """Run the planner; after an unexpected error log it and use a new planner."""
-        if state.feature_level != self._planned_level:  # New rules can apply to unchanged rows, so plan all again.
-            self._planner, self._planned_level = Planner(), state.feature_level
         try:
             planned = await in_slices(self._planner.steps(state, view, self._now_ms(), self._rng))
         except Exception as error:

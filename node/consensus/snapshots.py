@@ -19,14 +19,13 @@ from node.commands import AnyCommand
 from node.consensus.context import ConsensusContext
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.ports import DiskSpaceError, Storage, StoreFailedError
-from node.consensus.state_machine import check_level_supported
-from node.model import Refused, State
+from node.migrations.reading import StoredState, read_snapshot
+from node.model import Refused
 from node.plan.host.problems import Problem
 from node.plan.leader.quotas.log_limit import ENTRY_BYTES, LogLimit
 from node.ports import Offload
 from node.runtime.logs import describe_error
 from node.runtime.supervisor import Supervisor
-from node.state import decode_state, encode_state
 from node.store.errors import NewerStateError
 from protocol.ids import Index
 from protocol.raft.core import Raft
@@ -118,11 +117,11 @@ class Snapshots:
         unreadable, applied = self._unreadable, self.context.machine.index
         return unreadable is not None and applied <= max(unreadable.stays_at, unreadable.meta.index - 1)
 
-    async def read(self, snapshot: Snapshot) -> State:
+    async def read(self, snapshot: Snapshot) -> StoredState:
         """Return the state in a leader's snapshot; UnreadableSnapshotError if this release cannot."""
         try:
             with self.guard.reading_snapshot(snapshot.meta.index):
-                state: State = await self.offload(decode_state, snapshot.state)
+                state: StoredState = await self.offload(read_snapshot, snapshot.state)
         except msgspec.MsgspecError as error:
             applied = self.context.machine.index
             alarm = (
@@ -132,11 +131,10 @@ class Snapshots:
             )
             self._unreadable = UnreadableSnapshot(snapshot.meta, len(snapshot.state), snapshot.checksum, applied, alarm)
             raise UnreadableSnapshotError(alarm) from None
-        check_level_supported(state.feature_level)  # Before it is saved: the leader may have a newer one next time.
         self._unreadable = None
         return state
 
-    async def restore(self) -> tuple[Index, State] | None:
+    async def restore(self) -> tuple[Index, StoredState] | None:
         """Return the state in the snapshot on the disk with its index, or None if there is no snapshot.
 
         Raises NewerStateError if this release cannot read it.
@@ -146,7 +144,7 @@ class Snapshots:
             return None
         try:
             with self.guard.reading_snapshot(snapshot.meta.index):
-                return snapshot.meta.index, await self.offload(decode_state, snapshot.state)
+                return snapshot.meta.index, await self.offload(read_snapshot, snapshot.state)
         except msgspec.MsgspecError as error:
             raise NewerStateError(
                 f"the state on this host's disk, as of entry {snapshot.meta.index}, cannot be read by this release "
@@ -173,7 +171,7 @@ class Snapshots:
         """Start to make a snapshot in the background if one is due."""
         applied = self.context.machine.index
         is_due = applied >= self.index + self.every or self.context.machine.applied_bytes >= self._bytes + EVERY_BYTES
-        if is_due and not self._is_begun:
+        if (is_due or self.context.machine.barrier > self.index) and not self._is_begun:
             self._is_begun = True
             nursery.start_soon(self._make_due, supervisor)
 
@@ -217,7 +215,7 @@ class Snapshots:
             if state is None or raft is None or not raft.snapshot_index < index <= raft.applied_index:
                 return
             meta = raft.snapshot_meta(index)
-            encoded = await self.offload(encode_state, state)
+            encoded = await machine.encode()
             await self.storage.save_snapshot(Snapshot(meta, encoded))
             self.index, self._bytes, self.made_at = index, size, self.now_ms()
             self._limit.note_made()

@@ -1,34 +1,35 @@
 """This node's copy of the state: applies committed entries in order, and tells callers and listeners.
 
-node.state defines what a command does.  No entry is ever skipped: at one that this release cannot read, or that raises
-the feature level above its own, it stops applying, and the driver makes the node read-only.
+node.state defines what a command does, and node.migrations what it did in an earlier format.  No entry is ever skipped:
+at one that this release cannot read, it stops applying, and the driver makes the node read-only.
 
-The feature level numbers the commands and fields in use. Entry times (`at`) are in epoch milliseconds.
+Entry times (`at`) are in epoch milliseconds.
 """
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 import trio
 
-from node.commands import AnyCommand, Batch, InitCluster, Proposal, RaiseFeatureLevel, decode_proposal
+from node.commands import AnyCommand, InitCluster, MigrateState, Proposal, decode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.output_order import next_apply_batch
 from node.consensus.ports import StateListener
 from node.consensus.proposals import UNREADABLE
 from node.consensus.quota_watch import QuotaWatch
+from node.migrations.cores import FoldError, ReleasedCores
+from node.migrations.reading import Fold, StoredState, fold_entries, format_begun_by
 from node.model import Change, Refused, Result, State
 from node.plan.leader.quotas.limits import reserve_quota
-from node.runtime.failpoints import SNAPSHOT_VARIABLE, failpoint
+from node.ports import Offload
+from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error, trace_error
 from node.runtime.notify import notify
-from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, is_sweeping, rehearse
+from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, encode_state, is_sweeping, rehearse
 from node.state.clock import next_time
-from node.store.errors import OldDataError
 from protocol.ids import Index
 from protocol.raft.messages import Entry, EntryKind
-from protocol.wire import OLDEST_FEATURE_LEVEL
 
 log = logging.getLogger("corral.consensus")
 
@@ -43,13 +44,27 @@ class StateMachine:
         cut: Callable[[Sequence[Entry]], Sequence[Entry]],
         on_result: Callable[[str, Result], None],
         on_progress: Callable[[], None],
+        on_installed: Callable[[State], None] = lambda state: None,
+        offload: Offload = trio.to_thread.run_sync,
+        fold: Fold | None = None,
+        before_barrier: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
         """`cut` shortens a batch, so that the state at a given index can be observed.
 
         `on_result` is called with the id and the result of each proposal.
 
         `on_progress` is called after each batch or snapshot. `guard` bars entries that keep crashing the daemon.
+
+        `on_installed` is called with a state that has replaced the last one as a whole. `fold` applies entries
+        of earlier formats. `before_barrier` is awaited after the last of them.
         """
+        self._on_installed = on_installed
+        self._cores = ReleasedCores()
+        self.fold, self._offload, self._before_barrier = fold or self._cores, offload, before_barrier
+        self.old: bytes | None = None
+        """The snapshot that `state` is migrated from, while the log has an earlier format."""
+        self.barrier = Index(0)
+        """The index of the entry that has ended an earlier format in this run."""
         self._cut, self._on_result, self._on_progress = cut, on_result, on_progress
         self._guard = guard
         self.state: State | None = None
@@ -128,9 +143,19 @@ class StateMachine:
         """The time of the last entry."""
         return self._last_at
 
-    def install(self, index: Index, state: State) -> None:
-        """Replace the state by that of a snapshot; OldDataError if it is too old."""
-        check_level_supported(state.feature_level)
+    def close(self) -> None:
+        """End the child process that applies entries of earlier formats."""
+        self._cores.close()
+
+    async def encode(self) -> bytes:
+        """Return the present state as a snapshot in the format of the log."""
+        assert self.state is not None
+        snapshot: bytes = self.old or await self._offload(encode_state, self.state)
+        return snapshot
+
+    def install(self, index: Index, state: State, old: bytes | None = None) -> None:
+        """Replace the state by that of a snapshot. `old` is that snapshot, if it has an earlier format."""
+        self.old = old
         self.index = index
         self._guard.note_applied(index)
         self._last_at = state.last_at
@@ -138,11 +163,14 @@ class StateMachine:
         if self._replace(state):
             self._notify(())
         self._on_progress()
+        self._on_installed(state)
 
     async def apply(self, entries: Sequence[Entry]) -> None:
         """Apply committed entries in bounded batches; stop before an entry that the crash loop guard bars."""
         # After a start the leader commits entries again that were applied from the disk: skip those.
         left = [entry for entry in entries if entry.index > self.index]
+        if self.old is not None or self.state is None:
+            left = await self._apply_old(self._guard.cut(left) if self._guard.is_blocking() else left)
         while left and (batch := self._guard.cut(self._cut(next_apply_batch(left)))):
             self._guard.begin(batch[0].index, batch[-1].index)
             failpoint("consensus.within-apply")
@@ -152,6 +180,29 @@ class StateMachine:
             failpoint("consensus.mid-apply")
             if left:
                 await trio.lowlevel.checkpoint()
+
+    async def _apply_old(self, entries: Sequence[Entry]) -> list[Entry]:
+        """Apply the entries from before today's format all at once, and return the others."""
+        try:
+            before, after = split_at_barrier(entries)
+            if commands := [each.data for each in before if each.kind is EntryKind.COMMAND]:
+                folded: StoredState = await self._offload(fold_entries, self.fold, self.old, commands)
+                self.applied_bytes += sum(map(len, commands))
+                self.install(before[-1].index, *folded)
+            elif before:
+                self.index = before[-1].index
+                self._on_progress()
+        except (FoldError, *UNREADABLE) as error:
+            why = str(error) if isinstance(error, FoldError) else describe_error(error)
+            self._guard.stop_after(
+                self.index, f"this release cannot read entry {self.index + 1} or a later one ({why})"
+            )
+            return []
+        if after and self.old is not None and format_begun_by(after[0].data) == FEATURE_LEVEL:
+            await self._before_barrier()
+            self.old, self.barrier = None, after[0].index
+            self.close()
+        return after
 
     def _decode_batch(self, entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[tuple[Index, Proposal]]]:
         """Return the entries that may be applied now, and the proposals in them."""
@@ -165,19 +216,18 @@ class StateMachine:
                 why = f"this release cannot read entry {entry.index} of the log ({describe_error(error)})"
                 self._guard.stop_after(Index(entry.index - 1), why)
                 return entries[:place], read
-            if self.state is None and not read and isinstance(proposal.command, InitCluster):
-                check_level_supported(proposal.command.feature_level)
+            if isinstance(proposal.command, InitCluster | MigrateState) and format_begun_by(entry.data) > FEATURE_LEVEL:
+                why = f"from entry {entry.index} on, the log has a later format than this release's ({FEATURE_LEVEL})"
+                self._guard.stop_after(Index(entry.index - 1), why)
+                return entries[:place], read
             self._last_at = next_time(self._last_at, proposal.at)
             read.append((entry.index, proposal))
-            if _raised_level(proposal.command) > FEATURE_LEVEL:
-                # Later entries may mean something else to the others, or be unreadable for this release.
-                return entries[: place + 1], read
             if is_sweeping(proposal.command):
                 return entries[: place + 1], read
         return entries, read
 
     def _apply_batch(self, batch: Sequence[Entry]) -> None:
-        """Apply entries, but none that this release cannot read, and none at a feature level above its own."""
+        """Apply entries, but none that this release cannot read."""
         entries, read = self._decode_batch(batch)
         if not entries:
             return
@@ -186,9 +236,6 @@ class StateMachine:
         for fault in applied.faults:
             self._note_fault(fault, next(index for index, proposal in read if proposal.id == fault.proposal))
         self.index = entries[-1].index
-        if applied.state is not None and applied.state.feature_level > FEATURE_LEVEL:
-            why = f"from entry {self.index} on, the cluster uses feature level {applied.state.feature_level}"
-            self._guard.stop_after(self.index, f"{why}; this release knows {FEATURE_LEVEL}")
         self.applied_bytes += sum(len(entry.data) for entry in entries)
         is_new = self._replace(applied.state)
         # The callers that wait for results come first, and the listeners after them.
@@ -223,24 +270,12 @@ class StateMachine:
             notify(self._listeners, self.state, changes)
 
 
-def check_level_supported(level: int) -> None:
-    """Raise OldDataError if a snapshot or a log begins at a feature level whose rules this release does not have.
-
-    The cluster may have a higher level by now, but the entries before the rise would lead to another state here.
-    """
-    if level < OLDEST_FEATURE_LEVEL:
-        # `node upgrade` shows only the first 300 characters of the log line.
-        raise OldDataError(
-            f"the log begins at feature level {level}, which this release cannot replay: start release 0.4 once with "
-            f'{SNAPSHOT_VARIABLE}=1 on each host; see "Clusters created with 0.3" in docs/guides/upgrading.md'
-        )
-
-
-def _raised_level(command: AnyCommand) -> int:
-    """Return the feature level that a command sets; 0 if it sets none."""
-    if isinstance(command, Batch):
-        return max(map(_raised_level, command.commands), default=0)
-    return command.level if isinstance(command, RaiseFeatureLevel) else 0
+def split_at_barrier(entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[Entry]]:
+    """Split entries before the first with which today's format, or a later one, begins."""
+    for place, entry in enumerate(entries):
+        if entry.kind is EntryKind.COMMAND and format_begun_by(entry.data) >= FEATURE_LEVEL:
+            return entries[:place], list(entries[place:])
+    return entries, []
 
 
 def _log_rejected(command: AnyCommand, error: Exception) -> None:

@@ -14,6 +14,7 @@ from node.consensus.driver import Consensus
 from node.membership.local_identity import LocalIdentity
 from node.model import Host, HostFacts, RefusedError, host_of_node
 from node.parts import Part
+from node.plan.barrier import is_before_barrier
 from node.ports import Engine, EngineError, EngineVersion, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.store.identity import Identity
@@ -72,6 +73,8 @@ class HostReporter:
             return
         facts = _facts(await self.engine.version(), await self.machine.hardware(), *self.overlay_facts())
         wanted = _updated_host(host, identity, facts)
+        if is_before_barrier(state):  # No report can be written, and the upgrade waits for this host to be active.
+            self.is_reported.set()
         if wanted != host:
             await self.consensus.submit(
                 ReportHost(

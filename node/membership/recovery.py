@@ -14,11 +14,11 @@ from typing import Protocol
 import msgspec
 import trio
 
-from node.commands import decode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.driver import Consensus
 from node.consensus.generations import generation_of
 from node.consensus.proposals import UNREADABLE
+from node.migrations.cores import FoldError
 from node.model import RefusedError, State
 from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, RpcError, msgpack_codec
@@ -36,12 +36,11 @@ from node.plan.host.recovery import (
     why_no_recovery,
 )
 from node.ports import Offload, OutcomeUnknown, Unavailable
-from node.state import apply_proposals
 from node.state.recovery import first_snapshot, next_generation, recovered_state
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
-from protocol.raft.messages import Entry, EntryKind
+from protocol.raft.messages import Entry
 
 SURVEY_TIMEOUT, ALIVE_SURVEY_TIMEOUT = 0.8, 3.0
 """Seconds that a host has for its report; longer while gossip counts it as alive."""
@@ -173,7 +172,7 @@ class Recoverer:
         if index < consensus.raft.snapshot_index or (give_up is not None and set(give_up) != set(lost)):
             raise RefusedError("Conflict", CHANGED)
         entries = consensus.raft.saved_from(index).entries
-        before: State = await self.offload(_replay, consensus.state, entries)
+        before = await self._replay(entries)
         if self.me not in host_names(before):
             raise RefusedError("Conflict", "the most complete log is on a host that was removed: turn that one off")
         now = self.now_ms()
@@ -185,6 +184,14 @@ class Recoverer:
         await self._found_group(after, generation, survey)
         log.warning("this host has recovered the cluster, and given up %s", ", ".join(plan.give_up.values()) or "none")
         return RecoveryReply(msgspec.structs.replace(plan, is_done=True))
+
+    async def _replay(self, entries: Sequence[Entry]) -> State:
+        """Return the state after the entries that are not known to be committed."""
+        with suppress(FoldError, *UNREADABLE):
+            if (state := await self.consensus.replay(entries)).feature_level <= FEATURE_LEVEL:
+                return state
+        advice = "the most complete log has entries of a later release: upgrade Corral on the hosts that are left"
+        raise RefusedError("Conflict", advice)
 
     async def _found_group(self, state: State, generation: Index, survey: Survey) -> None:
         consensus, own = self.consensus, survey[self.me]
@@ -246,19 +253,6 @@ class Recoverer:
     def _is_alive(self, node: NodeId) -> bool:
         member = self.consensus.members.get(node)
         return member is not None and member.status == "alive"
-
-
-def _replay(state: State, entries: Sequence[Entry]) -> State:
-    """Return the state after the entries that are not known to be committed."""
-    advice = "the most complete log has entries of a later release: upgrade Corral on the hosts that are left"
-    try:
-        proposals = [decode_proposal(entry.data) for entry in entries if entry.kind is EntryKind.COMMAND]
-    except UNREADABLE:
-        raise RefusedError("Conflict", advice) from None
-    state = apply_proposals(state, proposals).state or state
-    if state.feature_level > FEATURE_LEVEL:
-        raise RefusedError("Conflict", advice)
-    return state
 
 
 def _plan_in(answer: RecoveryReply) -> RecoveryPlan:

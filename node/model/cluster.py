@@ -74,11 +74,3 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     def is_paused(self) -> bool:
         """Whether the cluster was restored from a backup and not resumed yet. Meanwhile no container is changed."""
         return self.restore is not None and self.restore.is_paused
-
-    @property
-    def is_level_held(self) -> bool:
-        """Whether the feature level must not rise, because an upgrade of Corral may still be rolled back.
-
-        The feature level is the number that says which commands and fields of the state the cluster uses.
-        """
-        return self.upgrade is not None and self.upgrade.is_open

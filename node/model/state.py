@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_t
 
 import msgspec
 
+from node.config import FEATURE_LEVEL
 from node.model.accounts import Account, EndedSession, Password
 from node.model.alerts import AlertReceiver, AlertSilence
 from node.model.audit import AuditRow
@@ -44,8 +45,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     writes."""
 
     version: int = 1
-    feature_level: int = 1
-    """The feature level that all hosts know: node/model/features.py."""
+    feature_level: int = FEATURE_LEVEL
+    """The format of the log. It is lower only before the barrier of an upgrade; the rows are migrated even then."""
     cluster: Cluster
     next_ids: dict[str, int] = {}
     """The next row id to assign, by counter name."""

@@ -34,6 +34,7 @@ from node.state.tables import (
     audit as audit,
     authority as authority,
     backup_repositories as backup_repositories,
+    barrier as barrier,
     catalog as catalog,
     clouds as clouds,
     containers as containers,

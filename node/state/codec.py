@@ -3,7 +3,7 @@
 A snapshot is one msgpack map, as msgspec writes a struct.  It is written and read in pieces: a call of msgspec blocks
 all other threads, and a large state would block the whole node.
 
-Defaults are left out, so that a release that does not know a field yet can read the rest (node.model.features).
+Only today's format is read and written here; node.migrations converts earlier ones.
 """
 
 import hashlib
@@ -52,7 +52,10 @@ def encode_state(state: State) -> bytes:
 
 
 def _encode(state: State) -> Iterator[bytes]:
-    written = [field.name for field in FIELDS if field.name == "version" or not _is_default(field, state)]
+    state = msgspec.structs.replace(state, feature_level=FEATURE_LEVEL)
+    written = [
+        field.name for field in FIELDS if field.name in ("version", "feature_level") or not _is_default(field, state)
+    ]
     yield _header(len(written), 0x80, 0xDE)
     for name in written:
         value = join_results(state.recent) if name == "recent" else getattr(state, name)
@@ -94,6 +97,19 @@ def decode_state(data: bytes) -> State:
     except Exception as error:
         # For damaged bytes msgpack raises half a dozen unrelated exception types, some of them undocumented.
         raise NotAStateError(f"not a state: {type(error).__name__}") from None
+
+
+def format_of(data: bytes) -> int:
+    """Return the format of a snapshot without reading its rows; raises NotAStateError."""
+    reader = msgpack.Unpacker(BytesIO(data), read_size=READ_BYTES, max_buffer_size=0, strict_map_key=False)
+    try:
+        for _ in range(reader.read_map_header()):
+            if reader.unpack() == "feature_level":
+                return _numbers.decode(_skip(reader, data))
+            reader.skip()
+    except Exception as error:
+        raise NotAStateError(f"not a state: {type(error).__name__}") from None
+    return 1
 
 
 def _decode(data: bytes) -> State:
@@ -147,10 +163,8 @@ def _check_version(version: int) -> None:
 
 
 def _check_level(level: int) -> None:
-    if level > FEATURE_LEVEL:
-        raise NotAStateError(
-            f"the cluster uses feature level {level}, this release ({VERSION}) knows {FEATURE_LEVEL}: upgrade this node"
-        )
+    if level != FEATURE_LEVEL:
+        raise NotAStateError(f"it has format {level}, and this release ({VERSION}) writes {FEATURE_LEVEL}")
 
 
 def _outcomes(results: Mapping[str, Result]) -> dict[str, tuple[str, int | str | None]]:

@@ -20,10 +20,6 @@ class NewerStateError(CannotRunError):
     """The snapshot on this host's disk is intact, but a later release wrote it."""
 
 
-class OldDataError(CannotRunError):
-    """A log or snapshot is intact, but its format is too old for this release."""
-
-
 class DiskSpaceError(Exception):
     """The disk has too little room for a snapshot; nothing was written, and the store keeps working."""
 

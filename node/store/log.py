@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from node.runtime.failpoints import failpoint
 from node.store import records
 from node.store.database import Database
-from node.store.errors import CorruptStoreError, DiskSpaceError, OldDataError, StoreFailedError
+from node.store.errors import CorruptStoreError, DiskSpaceError, StoreFailedError
 from node.store.files import sync_directory
 from node.store.mark import WriteCounterFile
 from node.store.records import FORMAT_VERSION, Position, SnapshotRecord
@@ -252,11 +252,6 @@ class LogStore:
             sync_directory(self.path.parent)
         with database.reading():
             (version,) = database.one("SELECT value FROM meta WHERE key = 'format'") or (0,)
-            if version == 1:
-                raise OldDataError(
-                    "this host's data is from a release before 0.3.0, which this one cannot read: "
-                    "move the data folder away, then start a new cluster or join one"
-                )
             if version != FORMAT_VERSION:
                 raise CorruptStoreError(
                     self.path, "its format version", f"{version}, this release reads {FORMAT_VERSION}"

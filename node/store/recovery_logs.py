@@ -12,18 +12,18 @@ KEPT_COPIES = 3
 """How many backups of old logs are kept."""
 
 
-def copy_path(log_file: Path, generation: int) -> Path:
-    """Return the path of the backup that is made before the recovery which begins `generation`."""
-    return log_file.with_name(f"before-recovery-{generation}.db")
+def copy_path(log_file: Path, occasion: str) -> Path:
+    """Return the path of the backup from before `occasion`, which is `recovery-GENERATION` or `format-NUMBER`."""
+    return log_file.with_name(f"before-{occasion}.db")
 
 
-def back_up_log(log_file: Path, generation: int, saved: SavedState, snapshot: Snapshot) -> None:
+def back_up_log(log_file: Path, occasion: str, saved: SavedState, snapshot: Snapshot) -> None:
     """Write `saved` and `snapshot` to `copy_path` as a log file, and delete the backups beyond KEPT_COPIES.
 
     Blocks. Raises StoreFailedError or OSError.
     """
-    replace_file(copy_path(log_file, generation), LogContent(saved, snapshot.meta.index, snapshot, 0))
-    copies = sorted(log_file.parent.glob("before-recovery-*.db"), key=lambda path: path.stat().st_mtime)
+    replace_file(copy_path(log_file, occasion), LogContent(saved, snapshot.meta.index, snapshot, 0))
+    copies = sorted(log_file.parent.glob("before-*.db"), key=lambda path: path.stat().st_mtime)
     for old in copies[:-KEPT_COPIES]:
         old.unlink()
 

@@ -1,8 +1,8 @@
 """The release after this one, made up for the tests and loaded beside this one as the packages `later.node` and so on.
 
-Its source is that of this release, with a planted bug if there is one, and with something new of each kind: a field of
-a command and of a row, a command, a part with a kind of frame, and a rule that changes.  By mistake, one more field has
-no mark.  Each release has classes of its own, so that the two can only meet in bytes.
+Its source is that of this release, with a planted bug if there is one, and with a new format: stacks have a colour. The
+migration paints them grey, and the handler paints new ones red. Each release has classes of its own, so that the two
+can only meet in bytes.
 """
 
 import importlib.abc
@@ -19,60 +19,34 @@ from tests.sim.planted import source_of
 
 PREFIX = "later."
 LEVEL = FEATURE_LEVEL + 1
-"""What the later release knows."""
+"""The format of the later release."""
 VERSION = "99.0.0"
 
-_OWN_IMPORTS = re.compile(r"^(\s*)(from|import) (node|protocol|dns|tests.sim.nodes)(?=[. ])", re.MULTILINE)
+_OWN_IMPORTS = re.compile(
+    r"^(\s*)((?:lazy )?(?:from|import)) (node|protocol|dns|tests.sim.nodes)(?=[. ])", re.MULTILINE
+)
 
-MEMBERS = {
-    (
-        "node.commands.services",
-        "CreateStack",
-    ): f'colour: Annotated[str, Since({LEVEL})] = ""\n    unmarked: bool = False',
-    ("node.model.stacks", "Stack"): 'colour: str = ""',
-    ("protocol.messages", "Kind"): "GREET = 99",
-}
+MEMBERS = {("node.model.stacks", "Stack"): 'colour: str = ""'}
 """(Module, class) → what is new in it."""
-
-BEFORE = {"node.commands.services": "from typing import Annotated\nfrom node.model.features import Since\n"}
-"""Module → what it needs for that, after its docstring."""
 
 AFTER = {
     "node.config": f'VERSION, FEATURE_LEVEL = "{VERSION}", {LEVEL}',
-    "protocol.messages": f"SINCE = {{**SINCE, Kind.GREET: {LEVEL}}}",
-    "node.assembly": """
-from node.peers.rpc import RpcHandler
-from protocol.messages import Kind
+    "node.migrations.formats.chain": f"""
+def _paint(state):
+    for stack in state.get("stacks", {{}}).values():
+        stack["colour"] = stack.get("colour", "") + "grey"
 
-async def _greet(caller, payload):
-    return b"hello " + payload
-
-_listed = Node._list_parts
-Node._list_parts = lambda *args: [*_listed(*args), Part("greeter", handlers={Kind.GREET: RpcHandler(_greet)})]
+MIGRATIONS |= {{{LEVEL}: _paint}}
 """,
-    "node.commands.services": f"""
-class PaintStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    SUBMITTED_BY, UPDATES_TABLE, SINCE = "user", "stacks", {LEVEL}
-    id: int
-    colour: str
-""",
-    "node.state.tables.stacks": f"""
-from node.commands import PaintStack
+    "node.state.tables.stacks": """
 from node.state.handlers import HANDLERS
 
-def _create_coloured_stack(txn, command):
+def _create_red_stack(txn, command):
     done = create_stack(txn, command)
-    # A rule that changes: each host has to apply it from the same entry on.
-    colour = command.colour or ("grey" if txn.feature_level >= {LEVEL} else "")
-    txn.put(msgspec.structs.replace(live_stack(txn, done.id), colour=colour))
+    txn.put(msgspec.structs.replace(live_stack(txn, done.id), colour="red"))
     return done
 
-HANDLERS[CreateStack] = _create_coloured_stack
-
-@handles(PaintStack)
-def paint_stack(txn, command):
-    txn.put(msgspec.structs.replace(live_stack(txn, command.id), colour=command.colour))
-    return Done("stack", command.id)
+HANDLERS[CreateStack] = _create_red_stack
 """,
 }
 """Module → what follows its end."""
@@ -103,8 +77,6 @@ def later_source(module: str) -> str:
     for (place, name), member in MEMBERS.items():
         if place == module:
             source = _put_after(rf'^class {name}\(.*?\):\n    """.*?"""\n', f"    {member}\n", source)
-    if module in BEFORE:
-        source = _put_after(r'\A""".*?"""\n', BEFORE[module], source)
     source = f"{source}\n{AFTER.get(module, '')}\n"
     return _OWN_IMPORTS.sub(rf"\1\2 {PREFIX}\3", source)
 

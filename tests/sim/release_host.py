@@ -19,18 +19,18 @@ from node import commands
 from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopError
 from node.engine.memory import MemoryEngine
+from node.migrations.reading import Fold
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State
 from node.peers.channel import Channel
 from node.peers.link import Link
 from node.peers.outbox import NETWORK_ERRORS
-from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError
-from node.ports import Unavailable
+from node.peers.rpc import PeerCaller
+from node.ports import OutcomeUnknown, Unavailable
 from node.state.recent import join_results
 from node.store.errors import NewerStateError
 from node.store.log import LogStore
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
-from protocol.messages import Kind
 from protocol.raft.messages import Relayed, decode_message
 from protocol.raft.vocabulary import Limits, Output, SavedState, Snapshot, Timing
 from protocol.wire import Frame, encode_frame
@@ -57,13 +57,15 @@ class Seat:
     folder: Path
     applying: memoryview
     seed: int
+    on_step: Callable[[str], None]
+    """Told when the disk has got the barrier, and when it has got a snapshot."""
 
 
 class Disk:
     """The Storage port on the real files, in place of a thread."""
 
-    def __init__(self, path: Path) -> None:
-        self._store = LogStore(path, must_exist=True)
+    def __init__(self, path: Path, on_step: Callable[[str], None]) -> None:
+        self._store, self._on_step = LogStore(path, must_exist=True), on_step
         self.close = self._store.close
 
     async def load(self) -> tuple[SavedState, Index]:
@@ -77,10 +79,13 @@ class Disk:
     async def write(self, output: Output, commit: Index) -> None:
         await trio.sleep(0.001)
         self._store.write(output, commit)
+        if any(b"MigrateState" in each.data for each in output.append):
+            self._on_step("written")
 
     async def save_snapshot(self, snapshot: Snapshot) -> None:
         await trio.sleep(0.001)
         self._store.save_snapshot(snapshot)
+        self._on_step("snapshot")
 
 
 class WiredLink(Link):
@@ -133,6 +138,7 @@ class Run:
     saw: Callable[[int, Mapping[str, Any]], None]
     """Told of each state: after which entry, and what is in it."""
     others: Sequence[Place]
+    fold: Fold
     started_at: float = field(default_factory=trio.current_time)
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     ended: trio.Event = field(default_factory=trio.Event)
@@ -142,7 +148,7 @@ class Run:
     """Why it does not run with what is on the disk."""
 
     def __post_init__(self) -> None:
-        self._disk = Disk(self.seat.folder / "log.db")
+        self._disk = Disk(self.seat.folder / "log.db", self.seat.on_step)
         self._to_gossip, datagrams = trio.open_memory_channel[tuple[bytes, Place]](256)
         self._node = make_node(
             self.seat.folder,
@@ -155,6 +161,7 @@ class Run:
             now_ms=self.now_ms,
             rng=self.rng,
             make_link=partial(WiredLink, self.seat.node, self.wires),
+            fold=self.fold,
             timing=Timing(),
             limits=limits_of(self.seat.seed, LIMITS),
             snapshot_every=SNAPSHOT_EVERY,
@@ -210,7 +217,7 @@ class Run:
         except RefusedError as error:
             return "refused", str(error)
         except Unavailable as error:
-            return "unknown", str(error)
+            return "unknown" if isinstance(error, OutcomeUnknown) else "refused", str(error)
         return "done", str(done.id)
 
     async def hand_over(self) -> None:
@@ -219,23 +226,14 @@ class Run:
         except RefusedError, Unavailable:
             return
 
-    async def greet(self, node: str) -> Answer:
-        """Ask in a frame of a kind that the later release has added."""
-        try:
-            return "done", (await self._link.request(NodeId(node), Kind["GREET"], b"you", timeout=2.0)).decode()
-        except RequestFailedError as error:
-            return "refused", str(error)
-        except LinkDownError as error:
-            return "unknown", str(error)
-
     def babble(self, node: str, kind: int, number: int) -> None:
-        """Send a frame whatever the cluster's level is, as a release may that is later still."""
+        """Send a frame of an unknown kind, as a release may that is later still."""
         self._link._peer(NodeId(node)).outbox.put(encode_frame(Frame(kind, number, b"?")))
 
 
 def picture(state: State) -> dict[str, Any]:
     """Return what is in a state: the same for each release that means the same, whatever defaults it knows."""
-    return {**_picture(state), "recent": _picture(join_results(state.recent))}
+    return {**_picture(state), "feature_level": state.feature_level, "recent": _picture(join_results(state.recent))}
 
 
 _pictures: dict[int, tuple[Any, Any]] = {}

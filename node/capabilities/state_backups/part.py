@@ -36,7 +36,7 @@ from node.capabilities.state_backups.plan import (
 )
 from node.capabilities.volumes.backups.restic import RepositoryLockedError, Restic, ResticError, open_repository
 from node.commands import RecordBackup
-from node.config import VERSION, Folders
+from node.config import FEATURE_LEVEL, VERSION, Folders
 from node.installation.container import on_host
 from node.membership.local_identity import LocalIdentity
 from node.model import Host, RefusedError, State
@@ -119,7 +119,7 @@ class StateBackups:
                 cluster=state.cluster.id,
                 created=created,
                 index=index,
-                feature_level=state.feature_level,
+                feature_level=FEATURE_LEVEL,
                 version=VERSION,
                 host=me.name,
                 recipient=recipient.strip(),

@@ -18,11 +18,11 @@ from node.commands import SealCaKey, ShareEnvironmentKey, SingleCommand, UpdateH
 from node.config import FEATURE_LEVEL, VERSION
 from node.membership.admission import seal_ca_key
 from node.membership.bootstrap import ClusterSettings, admit_founder, new_identity
+from node.migrations.reading import read_snapshot
 from node.model import GivenUpHost, Refused, Restore, State, host_of_node
 from node.model.sealing import seal_key_to
 from node.state.apply import apply
 from node.state.clock import next_time
-from node.state.codec import decode_state
 from node.state.recovery import first_snapshot, next_generation, recovered_state
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
@@ -86,7 +86,8 @@ def open_backup(data: bytes, private: bytes) -> OpenedBackup:
         raise BackupError(f"its cluster has feature level {header.feature_level}, and {knows}")
     contents = decode_backup(data, private)
     try:
-        state, keys = decode_state(contents.state), open_keys(contents.keys, private)
+        state = replace(read_snapshot(contents.state).state, feature_level=FEATURE_LEVEL)
+        keys = open_keys(contents.keys, private)
         is_sound = all(public_of(keys[name]) == state.environment_keys[int(name)].public for name in keys.keys() - {CA})
         if CA in keys:
             is_sound &= key_from_pem(keys[CA]).public_key() == certificate_from_der(state.cluster.ca).public_key()
@@ -140,7 +141,7 @@ def _paused(state: State, kept: Collection[NodeId], at: int) -> State:
     given_up = tuple(
         GivenUpHost(node=host.node, name=host.name, address=host.address, peer_port=host.peer_port)
         for host in state.hosts.values()
-        if host.removed is None and host.address and host.node not in kept and state.feature_level >= 5
+        if host.removed is None and host.address and host.node not in kept
     )
     cluster = replace(state.cluster, upgrade=None, restore=Restore(at=at, is_paused=True, given_up=given_up))
     ended = {

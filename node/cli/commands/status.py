@@ -87,16 +87,14 @@ def _plain_http(address: str, cluster: Json) -> str:
 
 
 def _features(cluster: Json) -> str:
-    """Describe the feature level of the cluster, and which hosts keep it down."""
+    """Describe the format of the cluster, and the hosts whose releases write another."""
     level, hosts = cluster["featureLevel"], [each for each in cluster.get("members") or [] if each.get("hostId")]
     if unable := [each for each in hosts if (each.get("featureLevel") or level) < level]:
-        return f"level {level}; not all of it is known to {_releases(unable)}: upgrade now"
-    if (state := (cluster.get("upgrade") or {}).get("state")) not in (None, "finished", "rolled-back"):
-        return f"level {level}, held while an upgrade can be rolled back ({state}): see `node upgrade`"
+        return f"level {level}; these are read-only until they are upgraded: {_releases(unable)}"
     behind = [each for each in hosts if (each.get("featureLevel") or 0) <= level]
     if len(behind) in (0, len(hosts)):
         return f"level {level}, {'that of all hosts' if behind or not hosts else 'about to rise'}"
-    return f"level {level}; new features are off until these are upgraded: {_releases(behind)}"
+    return f"level {level}; changes pause until these are upgraded: {_releases(behind)}"
 
 
 def _last_backup(backups: list[Json]) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from math import inf
 
 from node.commands import MarkHostDown, MarkHostUp, StopDrainedHost
+from node.model import Host
 from node.plan.leader.builder import PlanBuilder
 from node.steps import Steps
 from protocol.ids import NodeId
@@ -29,6 +30,16 @@ def next_down_in(dead_for: Mapping[NodeId, float], lost: Collection[NodeId]) -> 
     return min((seconds for seconds in left if seconds > 0), default=inf)
 
 
+def mark_host(
+    host: Host, dead_for: Mapping[NodeId, float], lost: Collection[NodeId]
+) -> MarkHostDown | MarkHostUp | None:
+    """Return the command that marks a host down or up, if one is due."""
+    dead = dead_for.get(host.node)
+    if host.up and dead is not None and dead >= grace_time(host.node, lost):
+        return MarkHostDown(id=host.id, why=f"{host.name} has not answered for {dead:.0f} s")
+    return MarkHostUp(id=host.id, why=f"{host.name} answers again") if not host.up and dead is None else None
+
+
 def plan_hosts(plan: PlanBuilder, dead_for: Mapping[NodeId, float], lost: Collection[NodeId]) -> Steps[None]:
     """Add commands to `plan` that mark hosts down or up, and stop the containers of hosts past their drain deadline.
 
@@ -40,11 +51,8 @@ def plan_hosts(plan: PlanBuilder, dead_for: Mapping[NodeId, float], lost: Collec
             return
         if host.removed is not None:
             continue
-        dead = dead_for.get(host.node)
-        if host.up and dead is not None and dead >= grace_time(host.node, lost):
-            plan.emit(MarkHostDown(id=host.id, why=f"{host.name} has not answered for {dead:.0f} s"))
-        elif not host.up and dead is None:
-            plan.emit(MarkHostUp(id=host.id, why=f"{host.name} answers again"))
+        if (mark := mark_host(host, dead_for, lost)) is not None:
+            plan.emit(mark)
         drain = host.drain
         if drain is not None and drain.until is not None and not drain.is_over and drain.until <= plan.now:
             plan.emit(StopDrainedHost(id=host.id, why=f"the deadline of {host.name} has passed"))

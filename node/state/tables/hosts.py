@@ -16,7 +16,6 @@ from node.commands import (
     MarkHostUp,
     MarkUnconfirmedCopies,
     NoteOnsets,
-    RaiseFeatureLevel,
     RecordFoundCopies,
     RecordVolumeHomes,
     RemoveHost,
@@ -105,25 +104,6 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
         if other.id != besides and other.removed is None and lowercase(other.name) == lowercase(name):
             message = f"host 1h{other.id} at {other.address} is already called {other.name}: join with another --name"
             raise RefusedError("NotUnique", message, "name")
-
-
-@handles(RaiseFeatureLevel)
-def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
-    """Raise the cluster's feature level, which enables behaviour that all hosts must support.
-
-    Refused if the set of hosts is no longer `command.hosts`, since a new host may run an older release, and while an
-    upgrade of the cluster is unfinished.
-    """
-    if command.level <= txn.feature_level:
-        raise RefusedError("Conflict", f"the cluster's feature level is {txn.feature_level} already")
-    if {host.id for host in txn.table(Host).values() if host.removed is None} != set(command.hosts):
-        raise RefusedError("Conflict", "other hosts belong to the cluster by now")
-    if txn.cluster.is_level_held:
-        raise RefusedError("Conflict", "the cluster's upgrade is not finished")
-    if txn.feature_level < 5 <= command.level and any(txn.table(Service).values()):
-        txn.set_cluster(msgspec.structs.replace(txn.cluster, awaits_data_search=True))
-    txn.raise_feature_level(command.level)
-    return Done("cluster", command.level)
 
 
 def _readmitted(row: Host, old: Host, at: int) -> Host:

@@ -1,0 +1,109 @@
+"""Writes the samples of one format into a folder. It runs in the source of that format's commit: see make_samples.py.
+
+A sample is a folder as a killed daemon leaves it, with the snapshot that the commit itself makes of it, and from 0.4 on
+a backup. The logs come from the commit's simulator. Its tests supply states with the tables that those leave empty.
+"""
+
+import importlib
+import os
+import sys
+from pathlib import Path
+from random import Random
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from node.commands import InitCluster, encode_proposal
+from node.config import FEATURE_LEVEL, VERSION
+from node.model import State
+from node.state import apply_proposals, encode_state
+from node.state.txn import Txn
+from node.store.log import LogStore
+from protocol.raft.messages import Entry, EntryKind, SnapshotMeta, encode_config, make_config
+from protocol.raft.vocabulary import HardState, Output, Snapshot
+from protocol.seal import public_of
+from tests.sim.state_scene import StateStory
+
+TABLES = {each.name for each in msgspec.structs.fields(State) if each.default_factory is dict}
+CONFIG = make_config(["1" * 32], [])
+BACKUP_KEY = bytes(range(32))
+OPEN = []
+"""The stores, which are never closed."""
+
+
+def filled(state):
+    return {table for table in TABLES if getattr(state, table)}
+
+
+def write_sample(folder, state, start, tail):
+    """Write a log with a snapshot of `start`, if any, and then the proposals in `tail`, which lead to `state`."""
+    folder.mkdir()
+    OPEN.append(store := LogStore(folder / "state.db"))
+    entries = [Entry(2 + at, 1, EntryKind.COMMAND, encode_proposal(each)) for at, each in enumerate(tail)]
+    if start is None:
+        entries.insert(0, Entry(1, 1, EntryKind.CONFIG, encode_config(CONFIG)))
+    else:
+        store.save_snapshot(Snapshot(SnapshotMeta(1, 1, CONFIG), encode_state(start)))
+    # The last ten are not known to be committed.
+    store.write(Output(HardState(1), None, None, None, tuple(entries), (), (), False, (), 0.0), max(1, len(tail) - 9))
+    (folder / "expected").write_bytes(encode_state(state))
+    if FEATURE_LEVEL >= 4:
+        (folder / "backup").write_bytes(backup_of(state))
+
+
+def backup_of(state):
+    file = importlib.import_module(
+        "node.backups.file" if FEATURE_LEVEL == 4 else "node.capabilities.state_backups.file"
+    )
+    recipient = file.Recipient(public_of(BACKUP_KEY)).text
+    facts = {"cluster": state.cluster.id, "created": state.last_at, "feature_level": state.feature_level}
+    header = file.BackupHeader(**facts, index=1, version=VERSION, host="h1", recipient=recipient)
+    contents = file.BackupContents(state=encode_state(state), term=1, gossip_key=bytes(32), keys={})
+    return file.encode_backup(header, contents, Random(0))
+
+
+def states_of_tests(missing):
+    """Return, by table, a state with rows in each of the `missing` ones."""
+    found, finish = {}, Txn.finish
+
+    def watch(txn):
+        state = finish(txn)
+        if getattr(state, "feature_level", 1) == FEATURE_LEVEL:
+            found.update(dict.fromkeys((filled(state) & missing) - found.keys(), state))
+        if found.keys() == missing:
+            pytest.exit("all tables have had rows")
+        return state
+
+    Txn.finish = watch
+    options = ["-q", "-o", "addopts=", "-o", "filterwarnings=", "--continue-on-collection-errors"]
+    pytest.main([*options, "tests/node/state", "tests/node/api"])
+    assert found.keys() == missing, missing - found.keys()
+    return found
+
+
+def with_own_format(proposal):
+    if not isinstance(proposal.command, InitCluster):
+        return proposal
+    return replace(proposal, command=replace(proposal.command, feature_level=FEATURE_LEVEL))
+
+
+def main(into):
+    missing = set(TABLES)
+    for seed, has_snapshot in ((10, False), (11, True)):
+        story = StateStory(seed, lambda line: None)
+        story.run()
+        log, cut = story._log, len(story._log) // 2 if has_snapshot else 0
+        if FEATURE_LEVEL == 3:  # Its simulator founds clusters of format 1.
+            log = [with_own_format(each) for each in log]
+        state = apply_proposals(None, log).state
+        assert getattr(state, "feature_level", 1) == FEATURE_LEVEL
+        write_sample(into / f"log-{seed}", state, apply_proposals(None, log[:cut]).state, log[cut:])
+        missing -= filled(state)
+    for table, state in states_of_tests(missing).items() if missing else ():
+        write_sample(into / table, state, state, [])
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
+    os._exit(0)
