@@ -4,12 +4,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+from scripts.buildlib.cores import RELEASES
 from scripts.lightlib.cluster import ROOT
 
-PREVIOUS = "497f6cf37822cefdd6f2cfa44849217f2864443e"
-"""The commit of the release that this one upgrades from: 0.4.0, of feature level 4."""
+PREVIOUS = RELEASES[max(RELEASES)]
+"""The commit of the latest release."""
 SYSTEM_PYTHON = "/usr/bin/python3"
-"""What scripts/install has given to the hosts of earlier releases.  An upgrade keeps the interpreter."""
+"""What scripts/install has given to the hosts of earlier releases."""
 
 
 class NoHistoryError(Exception):

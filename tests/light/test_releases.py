@@ -1,33 +1,38 @@
-"""Hosts of two releases in one cluster: people work through all of them, and the last upgrade turns on what is new.
+"""Clusters of earlier releases go on with this one: host by host, or after all their daemons were killed.
 
-The earlier release is built from this repository's history.
+The earlier releases are built from this repository's history, and run on the Python that their hosts had.
 """
 
-from functools import partial
+import shutil
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from node.config import FEATURE_LEVEL, VERSION
+from scripts.buildlib.cores import RELEASES
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ran, eventually, run_node
-from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel, install_on_system_python, install_release
+from scripts.lightlib.releases import PREVIOUS, install_on_system_python, unpack_commit
 from tests.light.conftest import picture, says
 
 pytestmark = pytest.mark.tier(4)
 
-BEFORE_PREVIOUS = "8ed563d1167344e60acae4daa3e0d0520aa48469"
-"""Release 0.3.0, of feature level 3."""
 STACKS, SERVICES = "/v1/projects/1a5/environments", "/v1/projects/1a5/services"
 
 
-@pytest.fixture
-def previous(tmp_path: Path) -> Path:
-    """The folder that the previous release is installed in."""
-    try:
-        return install_release(PREVIOUS, tmp_path / "previous")
-    except NoHistoryError as error:
-        pytest.skip(f"the previous release cannot be built: {error}")
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """Returns the folder in which the release of a commit is installed."""
+
+    @cache
+    def install(commit: str) -> Path:
+        folder = tmp_path_factory.mktemp("release")
+        unpack_commit(commit, folder / "source")
+        install_on_system_python(folder / "source", folder)
+        return folder
+
+    return install
 
 
 def ask(node: LightNode, method: str, path: str, body: object = None) -> Any:
@@ -79,70 +84,101 @@ def all_at(cluster: LightCluster, level: int) -> bool:
     return all((node.cluster() or {}).get("featureLevel") == level for node in cluster.nodes)
 
 
-def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCluster, previous: Path) -> None:
-    first, second, last = light.found(release=previous), light.join(release=previous), light.join(release=previous)
-    eventually(lambda: all(len((node.cluster() or {}).get("voters", ())) == 3 for node in light.nodes), "all vote")
-    work(light.nodes, "before")
-    before = services(first)
-    for node, leader in ((first, last), (second, first)):
-        run_release(light, node, ROOT)
-        light.leader()
-        says(run_node("cluster", "transfer-leader", leader.name, "--url", node.url), 0)
-        work(light.nodes, f"under-{leader.name}")
-        assert all_at(light, 4)
-    assert "new features are off until these are upgraded: h3 (0.4.0)" in status(first)
-    run_release(light, last, ROOT)
-    eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
-    assert f"level {FEATURE_LEVEL}, that of all hosts" in status(last)
+def make(light: LightCluster, release: Path, hosts: int) -> list[LightNode]:
+    nodes = [light.found(release=release), *(light.join(release=release) for _ in range(hosts - 1))]
+    voters = 3 if hosts >= 3 else 1
+    eventually(lambda: all(len((node.cluster() or {}).get("voters", ())) == voters for node in nodes), "all vote")
+    work(nodes, "before")
+    return nodes
+
+
+def resources(node: LightNode) -> dict[str, list[Any]]:
+    """Return what every release shows alike. Containers of the engine in memory end with their daemon."""
+    kinds = ("projects", "hosts", "environments", "services", "apikeys", "registrationtokens")
+    rows = {
+        kind: ask(node, "GET", f"/v1/projects/1a5/{kind}" if kind != "projects" else "/v1/projects") for kind in kinds
+    }
+    fields = ("id", "uuid", "created", "description", "scale", "publicValue")
+    return {kind: [[row.get(name) for name in fields] for row in found["data"]] for kind, found in rows.items()}
+
+
+def check_upgraded(light: LightCluster, before: dict[str, list[Any]]) -> None:
+    eventually(lambda: all_at(light, FEATURE_LEVEL), "the barrier is passed")
+    assert [resources(node) for node in light.nodes] == [before] * len(light.nodes)
+    light.join()
     work(light.nodes, "after")
     for node in light.nodes:
-        assert before.items() <= services(node).items()
         assert "cannot read" not in node.log()
         assert not node.cluster()["alarms"]
+
+
+@pytest.mark.parametrize("level", RELEASES)
+def test_killed_cluster_of_each_release_goes_on(light: LightCluster, installed, level: int) -> None:
+    nodes = make(light, installed(RELEASES[level]), 3)
+    before = resources(nodes[0])
+    for node in nodes:
+        light.kill(node)
+    for node in nodes:
+        node.release = ROOT
+        light.start(node, wait=False)
+    check_upgraded(light, before)
+
+
+def test_log_with_entries_of_three_formats_goes_on(light: LightCluster, installed) -> None:
+    (node,) = make(light, installed(RELEASES[3]), 1)
+    run_release(light, node, installed(RELEASES[4]))
+    eventually(lambda: all_at(light, 4), "0.4 raises the level")
+    work([node], "between")
+    before = resources(node)
+    assert "made a snapshot" not in node.log()
+    run_release(light, node, ROOT)
+    check_upgraded(light, before)
+
+
+def test_hosts_are_upgraded_one_by_one_and_can_go_back_until_the_last(light: LightCluster, installed) -> None:
+    previous = installed(PREVIOUS)
+    first, second, last = make(light, previous, 3)
+    says(run_node("cluster", "transfer-leader", last.name, "--url", first.url), 0)
+    run_release(light, first, ROOT)
+    work([second, last], "beside")
+    eventually(lambda: services(first) == services(last), "the upgraded host follows")
+    refused = first.ask("POST", STACKS, {"name": "paused"})
+    assert (refused.status, f"install release {VERSION} on h2, h3" in refused.body["detail"]) == (503, True)
+    assert "changes pause until these are upgraded: h2, h3" in status(first)
+
+    says(run_node("cluster", "transfer-leader", first.name, "--url", last.url), 0)
+    refused = last.ask("POST", STACKS, {"name": "paused"})
+    assert (refused.status, "changes pause" in refused.body["detail"]) == (503, True)
+    run_release(light, first, previous)
+    work(light.nodes, "back")
+
+    before = resources(first)
+    for node in (first, second, last):
+        run_release(light, node, ROOT)
+    check_upgraded(light, before)
+    assert f"level {FEATURE_LEVEL}, that of all hosts" in status(last)
 
     late = light.host(release=previous)
     light.launch(late, ["join", first.url, "--token", light.token, *late.flags()])
     assert late.process is not None
-    ran = Ran(late.process.wait(PATIENCE), "", late.log())
-    says(ran, 1, "release 0.4.0 (level 4) is older than the cluster", f"install release {VERSION} on this host")
+    says(Ran(late.process.wait(PATIENCE), "", late.log()), 1, "is older than the cluster")
 
 
-@pytest.mark.parametrize("has_snapshot", [False, True])
-def test_log_from_before_the_previous_release_is_refused_until_the_advice_is_followed(
-    light: LightCluster, previous: Path, tmp_path: Path, has_snapshot: bool
-) -> None:
-    def make_snapshot(node: LightNode) -> None:
-        assert light.stop(node) == 0
-        light.start(node, variables={"CORRAL_SNAPSHOT_EVERY": "1"})
-        eventually(lambda: "made a snapshot" in node.log(), f"{node.name} makes a snapshot")
-
-    oldest = tmp_path / "oldest"
-    install_on_system_python(build_wheel(BEFORE_PREVIOUS, tmp_path / "built"), oldest)  # It fails from Python 3.14 on.
-    first, second = light.found(release=oldest), light.join(release=oldest)
-    work(light.nodes, "before")
-    for node in light.nodes:
-        if has_snapshot:
-            make_snapshot(node)
-        run_release(light, node, previous)
-    eventually(lambda: all_at(light, 4), "the feature level rises")
-    before = services(first)
-
-    assert light.stop(second) == 0
-    second.release = ROOT
-    light.start(second, wait=False)
-    assert second.process is not None
-    assert second.process.wait(PATIENCE) != 0
-    shown_by_upgrade = second.log().splitlines()[-1][:300]
-    assert 'CORRAL_SNAPSHOT_EVERY=1 on each host; see "Clusters created with 0.3" in docs/' in shown_by_upgrade
-
-    second.release = previous
-    light.start(second)
-    for node in (second, first):
-        make_snapshot(node)
-    for node in light.nodes:
+def test_earlier_release_starts_from_the_copy_that_the_barrier_has_left(light: LightCluster, installed) -> None:
+    nodes = make(light, installed(PREVIOUS), 3)
+    before = resources(nodes[0])
+    for node in nodes:
         run_release(light, node, ROOT)
-    light.join()
-    work(light.nodes, "after")
-    for node in light.nodes:
-        assert before.items() <= services(node).items()
-        assert not node.cluster()["alarms"]
+    eventually(lambda: all_at(light, FEATURE_LEVEL), "the barrier is passed")
+    ask(nodes[0], "POST", STACKS, {"name": "lost"})
+    for node in nodes:
+        assert light.stop(node) == 0
+    for node in nodes:
+        for file in node.data.glob("state.db*"):
+            file.unlink()
+        shutil.copy(node.data / f"before-format-{FEATURE_LEVEL}.db", node.data / "state.db")
+        node.release = installed(PREVIOUS)
+        light.start(node, wait=False)
+    light.leader()
+    assert resources(nodes[0]) == before
+    work(nodes, "after")
