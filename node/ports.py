@@ -724,8 +724,7 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True):
     status: Literal["alive", "suspect", "dead", "left"]
     version: str
     feature_level: int = 0
-    """The highest feature level (version of the cluster's commands) that its release supports: node/model/features.py.
-    """
+    """The highest feature level (version of the cluster's commands) that its release supports."""
     problem: str = ""
     """The problem code that the node reports (see node.plan.host.problems); empty if there is none."""
 

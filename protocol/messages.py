@@ -3,7 +3,6 @@
 A frame is (kind, number, payload); a request and its reply share the number, one-way frames use 0.
 """
 
-from collections.abc import Mapping
 from enum import IntEnum
 
 import msgspec
@@ -120,17 +119,6 @@ class Kind(IntEnum):
     """Ask a host for Docker Compose's containers of the named project: node.capabilities.volumes.inventory."""
     IMAGE_VOLUMES = 89
     """Ask a host which volumes the named images declare: node.capabilities.volumes.inventory."""
-
-
-SINCE: Mapping[Kind, int] = {
-    Kind.FIND_BUILDS: 5,
-    Kind.COMPOSE_CONTAINERS: 5,
-    Kind.IMAGE_VOLUMES: 5,
-}
-"""Kind → the feature level (protocol version) that a host must support to be sent that kind.
-
-Kinds that are not listed are understood by all hosts.
-"""
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):

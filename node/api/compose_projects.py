@@ -3,7 +3,7 @@
 The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
 in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
 project over safely. A host that does not answer may have such a project, so it refuses every service that would get an
-anonymous volume, from its own configuration or from its image. A host of Corral 0.4 cannot answer.
+anonymous volume, from its own configuration or from its image.
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set

@@ -3,9 +3,6 @@
 The API does this before it submits a command with a launch config. Otherwise the scheduler could choose another host,
 where Docker would create an empty volume or folder of the same name. A stale copy never becomes a second home without
 the user's word. If the hosts' replies leave the home in doubt, the request is refused.
-
-Below feature level 5 the state records no homes, so a unit must be confined to the hosts with its data instead.
-That also goes for a service that is resumed after that level has erased the record of its data.
 """
 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
@@ -15,10 +12,10 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.api.calls.call import Call
-from node.api.data_rules import check_data_rules, runs_older_release, with_data_rules
 from node.api.derived.index import Index
 from node.http.server.errors import ApiError
 from node.model import Container, Host, LaunchConfig, Service, ServiceConfig, Stack, State
+from node.model.casing import lowercase
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.ports import EngineVolume
 from node.runtime.checkpoints import finish, with_checkpoints
@@ -42,21 +39,17 @@ from node.state.resources.volumes import (
     is_folder,
     is_within,
     local_data,
-    may_lose_data,
     parent_folders,
     shared_folders,
     writable_sources,
 )
 from node.state.rules.affinity import allows_host, is_global
 from node.state.rules.bounds import MAX_VOLUMES
-from node.state.rules.kept_data import unmounted_data
 from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.rules.requested_hosts import MOVE_ADVICE, mode_change_losses
+from node.state.rules.requested_hosts import MOVE_ADVICE
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.unfinished_upgrade import FINISH, lacks_data_rules, upgraded
-from node.state.rules.unrecorded_data import AWAIT_SEARCH, UnrecordedData, may_lack_records, unrecorded_data
-from node.state.rules.untracked_data import reports_untracked_volumes, untracked_in, untracked_losses, without_data_of
+from node.state.rules.trackable_data import untracked_data_of, untracked_in
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
@@ -76,7 +69,6 @@ class _Unit(NamedTuple):
     launches: Sequence[LaunchConfig]
     previous: Sequence[LaunchConfig] = ()
     """The configs that an upgrade replaces."""
-    has_had_containers: bool = False
 
     @property
     def is_service(self) -> bool:
@@ -130,8 +122,6 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
     deployed = (unit for each in _commands_in(command) for unit in _units_in(call.state, each))
     checked = [_check_data_is_tracked(unit) async for unit in with_checkpoints(deployed)]
     await _check_upgrades(call, command)
-    if is_older := lacks_data_rules(call.state):
-        await check_data_rules(call, command)
     shared = shared_folders(call.state.settings)
     wanted: dict[int, _Wanted] = {}
     highest: dict[tuple[int, str], tuple[bool, ...]] = {}
@@ -139,7 +129,6 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
         names = [name for each in unit.launches for name in local_data(each) if not ANONYMOUS_VOLUME.match(name)]
         names = [name for name in names if not is_folder(name) or (is_privileged and not is_within(name, shared))]
         await _check_requested_host(call, unit, names)
-        names = _without_judged(unit, names) if is_older else names
         units, fixed = wanted.setdefault(unit.environment_id, _Wanted({}, {}))
         for name in _fixed_data(unit, names):
             fixed.setdefault(name, []).append(unit)
@@ -148,13 +137,7 @@ async def record_existing_volumes(call: Call, command: c.AnyCommand, *, is_privi
                 units[name], highest[unit.environment_id, name] = unit, priority
     for environment_id, data in ((key, each) for key, each in wanted.items() if each.units):
         homes = await _find_homes(call, environment_id, data, is_privileged=is_privileged)
-        if is_older:
-            async for name, found in with_checkpoints(homes.items()):
-                await _check_is_confined(call, name, data.units[name], found)
-        else:
-            await _record(call, data, homes)
-    async for resumed in with_checkpoints(_resumed_units(call, command) if may_lack_records(call.state) else ()):
-        await _check_no_forgotten_copy(call, *resumed)
+        await _record(call, data, homes)
 
 
 async def _record(call: Call, wanted: _Wanted, homes: Mapping[str, Set[int]]) -> None:
@@ -162,25 +145,6 @@ async def _record(call: Call, wanted: _Wanted, homes: Mapping[str, Set[int]]) ->
         is_everywhere = wanted.units[name].is_global
         record = c.RecordVolumeHomes(name=name, host_ids=tuple(sorted(found)), for_global_service=is_everywhere)
         await call.node.replica.submit(record)
-
-
-def _without_judged(unit: _Unit, names: list[str]) -> list[str]:
-    """Return those of a unit's data `names` that `_check_upgrades` has not judged, at feature level 4."""
-    judged = unit.previous if untracked_in(unit.previous) else list(filter(may_lose_data, unit.previous))
-    return without_data_of(judged, names) if unit.has_had_containers else names
-
-
-async def _check_is_confined(call: Call, name: str, unit: _Unit, found: Set[int]) -> None:
-    """Raise ApiError if a unit that follows its data could start on a host whose id is not in `found`."""
-    hosts = [host for host in call.index.owned("hosts", unit.environment_id) if host.removed is None]
-    known = await _known_copies(call, unit.environment_id)
-    kept = writable_sources(unit.previous) & writable_sources(unit.launches)
-    homes = {each: known[each].keys() for each in kept if each in known}
-    is_lasting = homes or names_host(unit.launches) or len(found) > 1  # Otherwise a host that joins would do as well.
-    if unit.follows_data and not (is_lasting and all(host.id in found for host in _allowed(unit, hosts, homes))):
-        what = f"{_title(name)} exists on {_names([host for host in hosts if host.id in found])}"
-        advice = "exclude the other hosts with a host rule" if len(found) > 1 else _PIN
-        raise ApiError("Conflict", f"{what}, which the cluster cannot record yet: {advice}, or {FINISH}")
 
 
 def _fixed_data(unit: _Unit, names: Sequence[str]) -> Set[str]:
@@ -193,26 +157,20 @@ def _fixed_data(unit: _Unit, names: Sequence[str]) -> Set[str]:
 
 
 async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
-    """Raise ApiError if `command` removes `corral.move=always` from too many services with data.
+    """Raise ApiError if `command` could leave untracked data behind, and has no confirmation for that.
 
-    At feature level 4 the state can neither record where that data is nor refuse, so each one needs a confirmation.
-    So do `untracked_losses`. A confirmation covers all losses of the command, so the error names the others too.
+    Also if it removes `corral.move=always` from too many services with data.
     """
-    count, losses, newer, records = 0, list[str](), with_data_rules(call.state), RecordIndex()
+    count, losses = 0, list[str]()
     async for upgrade in with_checkpoints(_commands_in(command)):
         if isinstance(upgrade, c.UpgradeService) and (service := call.state.services.get(upgrade.id)):
             rows = call.index.containers_of_service.get(service.id, ())
-            data = data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks)
-            count += bool(data.trackable)
-            is_older = lacks_data_rules(call.state) or any(map(reports_untracked_volumes, rows))
-            if is_older and not upgrade.abandon_data:
-                losses += unmounted_data(newer, service, rows, upgrade.launch, upgrade.sidekicks)
-                losses += mode_change_losses(newer, records, service, upgraded(service, upgrade), rows)
-                losses += [f"{service.name} {data.warning}: {FINISH}, or confirm this"] if data.warning else []
-                untracked = untracked_losses(call.state, service, rows, next(_units_in(call.state, upgrade)).launches)
-                losses += [each async for each in with_checkpoints(untracked) if each]
+            count += bool(data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks).trackable)
+            if not upgrade.abandon_data and (data := untracked_data_of(service, rows)):
+                losses.append(f"{service.name} may start without its data in {data.place}")
     if losses:
-        raise ApiError("InvalidOption", "; ".join(losses), field="abandonData")
+        advice = "keep those files mounted or copy them, and confirm this"
+        raise ApiError("InvalidOption", f"{'; '.join(losses)}: {advice}", field="abandonData")
     if count > MAX_LABEL_REMOVALS:
         detail = f"at most {MAX_LABEL_REMOVALS} services with data can lose the label {MOVE_LABEL}=always at once"
         raise ApiError("MaxLimitExceeded", f"{detail}: deploy this change in several steps")
@@ -299,61 +257,15 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            unit = _unit_of(state.stacks[service.stack_id], service.name, upgraded(service, command))
+            sidekicks = {lowercase(each.name): each for each in (*service.sidekicks, *command.sidekicks)}
+            upgraded = replace(service, launch=command.launch, sidekicks=tuple(sidekicks.values()))
+            unit = _unit_of(state.stacks[service.stack_id], service.name, upgraded)
             previous = effective_launches(service.launch, service.sidekicks)
-            yield unit._replace(previous=previous, has_had_containers=service.create_index > 0)
+            yield unit._replace(previous=previous)
         case c.CreateStack():
             yield from (_unit_of(command, each.name, each) for each in command.services)
         case c.UpgradeStack() if stack := state.stacks.get(command.id):
             yield from (_unit_of(stack, each.name, each) for each in command.services)
-
-
-def _started_service(state: State, command: c.AnyCommand) -> Service | None:
-    """Return the service for which a command may create containers, with the config and scale that it will have."""
-    match command:
-        case c.ActivateService():
-            return state.services.get(command.id)
-        case c.UpgradeService() if service := state.services.get(command.id):
-            return upgraded(service, command)
-        case c.UpdateService() if (service := state.services.get(command.id)) and command.scale:
-            return replace(service, scale=command.scale) if command.scale >= service.scale else None
-        case c.UpgradeToService() if service := state.services.get(command.to_id):
-            return replace(service, scale=max(service.scale, command.final_scale))
-        case _:
-            return None
-
-
-def _resumed_units(call: Call, command: c.AnyCommand) -> Iterator[tuple[_Unit, list[UnrecordedData]] | None]:
-    """Yield each unit that `command` may start without a known copy of some `unrecorded_data`, and that data.
-
-    None lets other tasks run.
-    """
-    state, commands, records = call.state, list(_commands_in(command)), RecordIndex()
-    upgrades = {each.id: each for each in commands if isinstance(each, c.UpgradeService)}
-    for service in filter(None, (_started_service(state, each) for each in commands)):
-        config = upgraded(service, upgrades[service.id]) if service.id in upgrades else service
-        unit, mounted = _unit_of(state.stacks[service.stack_id], service.name, config), set(data_of(config))
-        rows = [row for row in call.index.containers_of_service.get(service.id, ()) if row.removed is None]
-        known = records.of_environment(state, service.environment_id)
-        data = unrecorded_data(state, state.services[service.id], rows, known)
-        lacking = [each for each in data if each.name in mounted and len(each.known) < service.scale]
-        yield (unit, lacking) if lacking and unit.follows_data else None
-
-
-async def _check_no_forgotten_copy(call: Call, unit: _Unit, lacking: Sequence[UnrecordedData]) -> None:
-    """Raise ApiError if a host has an unrecorded copy of the data, unless the unit is confined to hosts with a copy."""
-    hosts = [host for host in call.index.owned("hosts", unit.environment_id) if host.removed is None]
-    copies, silent = await _search(call, hosts, {each.name for each in lacking})
-    known = await _known_copies(call, unit.environment_id)
-    is_per_host = has_data_per_host(unit.launches, unit.path)
-    for name in (each.name for each in lacking):
-        check_none_silent(awaited_hosts(unit.launches, silent), _title(name))
-        found, recorded = {each.host.id for each in copies.get(name, ())}, known.get(name, {}).keys()
-        allowed = {host.id for host in _allowed(unit, hosts, {name: recorded})}
-        is_confined = (is_per_host or names_host(unit.launches)) and allowed and allowed <= found
-        if not is_confined and (forgotten := [host for host in hosts if host.id in found - recorded]):
-            what = f"{_title(name)} has data on {_names(forgotten)}, of which release 0.4 has kept no record"
-            raise ApiError("Conflict", f"{what}: {AWAIT_SEARCH}")
 
 
 async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_privileged: bool) -> dict[str, set[int]]:
@@ -361,8 +273,6 @@ async def _find_homes(call: Call, environment_id: int, wanted: _Wanted, *, is_pr
     units, fixed = wanted
     hosts = [host for host in call.index.owned("hosts", environment_id) if host.removed is None]
     homes, confirmed = await _known_homes(call, environment_id, hosts)
-    if lacks_data_rules(call.state):
-        confirmed &= homes.keys()  # What an earlier search found was not recorded.
     names = units.keys() - homes.keys()
     unconfirmed = {name for name in units.keys() - names - confirmed if units[name].follows_data}
     if not (asked := names | unconfirmed | (fixed.keys() - confirmed)):
@@ -399,8 +309,7 @@ async def _search(call: Call, hosts: Sequence[Host], names: Set[str]) -> tuple[d
             is_empty_folder = is_folder(name) and volume.size_bytes == 0
             if not is_empty_folder and not blocking_claim(host, [name], "container"):
                 copies.setdefault(name, []).append(_Copy(host, volume))
-    unable = {host.id for host in hosts if runs_older_release(call, host)} if any(map(is_folder, names)) else set()
-    return copies, silent_hosts(hosts, replies.keys() - unable)
+    return copies, silent_hosts(hosts, replies.keys())
 
 
 async def _check_runs_where_found(
@@ -451,8 +360,8 @@ def check_none_silent(silent: Sequence[Host], data: str, remedy: str = _PIN_ELSE
     if silent:
         raise ApiError(
             "Conflict",
-            f"no answer from {_names(silent)}, which may have {data}: try again when it is up and runs this"
-            f" release; to start without any data that is there, {remedy}, or have an owner run"
+            f"no answer from {_names(silent)}, which may have {data}: try again when it is up; to start without"
+            f" any data that is there, {remedy}, or have an owner run"
             f" `node host label {silent[0].name} {DATA_SEARCH_LABEL}=optional`, and remove that label later",
         )
 
@@ -489,12 +398,9 @@ async def _known_homes(call: Call, environment_id: int, hosts: Sequence[Host]) -
 
 
 def _data_followed_by(state: State, service: Service) -> list[str]:
-    """Return the volumes and folders that decide the host of a service, whether or not it has used them yet.
-
-    The result is empty for a service that has run while the state `may_lack_records`: its own search may be forgotten.
-    """
+    """Return the volumes and folders that decide the host of a service, whether or not it has used them yet."""
     follows = service.removed is None and follows_data(launches_of(service.launch, service.sidekicks))
-    return data_of(service) if follows and not (service.create_index and may_lack_records(state)) else []
+    return data_of(service) if follows else []
 
 
 def _check_no_better_copy(

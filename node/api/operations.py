@@ -22,7 +22,6 @@ from node.membership.recovery import Recoverer
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
 from node.ports import EngineError, OutcomeUnknown, Unavailable
-from node.runtime.slices import in_slices
 from node.state.host_removal import host_removal
 from node.state.tables.audit import LEAVE
 from node.store.identity import seeds_with
@@ -149,9 +148,7 @@ class NodeOperations:
         removal = None
         if host is not None:
             lose_data |= self.is_fenced()
-            removal = await in_slices(
-                host_removal(consensus.state, host, lose_data=lose_data, who=f"root on {host.name}")
-            )
+            removal = host_removal(consensus.state, host, lose_data=lose_data, who=f"root on {host.name}")
         if host is not None and removal is not None and others:
             try:
                 self._check_majority()

@@ -23,7 +23,6 @@ from node.api.calls.call import (
 from node.api.calls.catching_up import CatchUp
 from node.api.calls.context import Scope, caller_of, role_of, scope_of, session_cookie, unauthorized, urls_of
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
-from node.api.calls.refusals import with_current_advice
 from node.api.calls.times import format_time
 from node.api.compose_projects import check_no_compose_project
 from node.api.definitions import BY_PATH, DEFINITIONS, LINKED_ONLY
@@ -159,7 +158,7 @@ class Api:
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
-            response = ApiError(refused.code, with_current_advice(str(refused)), field=refused.field).response()
+            response = ApiError(refused.code, str(refused), field=refused.field).response()
         except Unavailable as missing:
             response = unavailable_error(missing).response()
         if exchange.audited is not None:
@@ -421,7 +420,7 @@ class Api:
         who = name_caller(call.caller, call.state, host_of_node(call.state, self._replica.consensus.node))
         is_restricted = role_for(call, change.definition) == "restricted"
         # An environment is not inside the request's scope, and its definition judges the changes to it.
-        confinement = call.confinement if change.definition is not PROJECT and call.state.feature_level >= 5 else None
+        confinement = call.confinement if change.definition is not PROJECT else None
         command = _with_fields(command, who=who, is_restricted=is_restricted, confinement=confinement)
         try:
             if asks_for_plan(call):

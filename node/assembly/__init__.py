@@ -152,7 +152,7 @@ class Node:
             *(each.part for each in (monitoring.doctor, monitoring.cluster_doctor, monitoring.bundles)),
             *(each.part for each in (monitoring.usages, monitoring.history, self._host.counters, monitoring.reporter)),
             *(each.part for each in (data.volumes, data.repositories, data.volume_backups, self._host.mover)),
-            *(each.part for each in (data.search, data.backups, data.restored)),
+            *(each.part for each in (data.backups, data.restored)),
             *(each.part for each in (monitoring.lookups, membership.join_secrets, self._comparer)),
             self._integrations.catalogs.part,
             self._git_deployer.part,
@@ -301,8 +301,6 @@ class Node:
 
     def _on_state(self, state: State, changes: Sequence[Change]) -> None:
         before, self._woken_for = self._woken_for, state
-        if before is not None and before.feature_level != state.feature_level:
-            self._host.agent.report_again()
         self.parts.wake(*changed_topics(self._base.me, before, state, changes))
 
     def _on_member(self, event: Event) -> None:

@@ -26,7 +26,6 @@ from node.peers.link import LinkHooks, Streamer
 from node.plan.host.problems import ProblemNotice
 from node.plan.host.recovery import explain_given_up, explain_removed, given_up_alarms
 from node.plan.host.waking import Topic
-from node.plan.leader.features import supported_level
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
 from node.store.recovery_logs import back_up_log
@@ -106,9 +105,6 @@ class BaseParts:
             handler_of=lambda kind: self.later.parts().handlers.get(kind),
             streamer=self.later.serve_stream,
             environment_of=lambda node: f"1a{host.environment_id}" if (host := self.host_of(node)) else None,
-            feature_level=lambda node: (
-                supported_level(self.consensus.state, self.consensus.members, node) if self.consensus.has_state else 1
-            ),
             is_leaving=self.later.is_leaving,
             why_given_up=self._why_given_up,
             why_removed=lambda node: explain_removed(self.consensus.state, node) if self.consensus.has_state else None,

@@ -8,14 +8,13 @@ import base64
 import binascii
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal, cast
+from typing import Literal
 
 from node.auth.container_keys import authenticate_container, key_holder
 from node.auth.deployment_keys import ACCESS_KEY, authenticate_deployment, deploying_source
 from node.auth.keys import SALT_BYTES, hash_certificate, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
 from node.model import Account, ApiKey, AuthType, Confinement, Container, GitSource, Issuer, MemberRole, State
-from node.model.features import without_new_fields
 from node.state.confinement import allows_host_privileges
 from node.state.site_access import has_site_access
 from node.state.tables.members import find_account, roles_in, strongest
@@ -166,10 +165,7 @@ def confinement_of(caller: Caller, state: State, environment_id: int | None) -> 
     environment = state.environments.get(environment_id)
     if caller.stack_id is None and environment is not None and allows_host_privileges(state, environment):
         return None
-    if caller.stack_id is None:
-        return Confinement()
-    confinement = Confinement(stack_id=caller.stack_id, ignores_names=True)
-    return cast(Confinement, without_new_fields(confinement, state.feature_level))
+    return Confinement(stack_id=caller.stack_id)
 
 
 def _verify_credentials(

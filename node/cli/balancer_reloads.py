@@ -25,7 +25,7 @@ def wait_for_reload(session: ApiSession, balancer_id: str, *, only_routes: bool 
     def poll() -> PollResult[list[Json]]:
         nonlocal wanted_index
         status = session.client.get(f"{session.path('lb', balancer_id)}/status")
-        wanted_index, configs = wanted_index or status.get("index", 0), status.get("configs", [])
+        wanted_index, configs = wanted_index or status["index"], status["configs"]
         late = ", ".join(each["hostName"] for each in configs if each["hostUp"] and each["index"] < wanted_index)
         why = clean(f"waiting for HAProxy on {late}")
         return PollResult(configs, not late, [why] if late and time.monotonic() > quiet_until else (), why)
@@ -67,8 +67,7 @@ def _is_stopped(balancer: Json) -> bool:
 
 def _runs_somewhere(session: ApiSession, balancer: Json) -> bool:
     status = session.client.get(f"{session.path('lb', balancer['id'])}/status")
-    # Before `node upgrade --finish`, hosts give no verdicts.
-    return any(each["hostUp"] for each in status["configs"]) if "configs" in status else bool(status["containers"])
+    return any(each["hostUp"] for each in status["configs"])
 
 
 def wait_for_domains_of(session: ApiSession, ids: Collection[str], *, may_have_lost_some: bool = False) -> None:

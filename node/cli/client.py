@@ -299,7 +299,7 @@ def failure_of(method: str, status: int, found: Mapping[str, Any], target: Targe
 
 
 def _may_have_happened(method: str, error: Mapping[str, Any]) -> bool:
-    """Whether a request that was not served may have changed something.  Proxies and 0.4 do not say, so it may."""
+    """Whether a request that was not served may have changed something.  Proxies do not say, so it may."""
     return method not in _READ_METHODS and error.get("mayHaveHappened") is not False
 
 

@@ -13,7 +13,7 @@ import click
 from node.cli.errors import CliError
 from node.cli.names import NamedRow, pick
 from node.cli.output import clean
-from node.cli.session import ApiSession, Json
+from node.cli.session import ApiSession
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -75,20 +75,6 @@ def warn_of_anonymous_volumes(session: ApiSession, services: Iterable[Mapping[st
                 f"{clean(row['name'])} has data in {clean(', '.join(paths))}, in volumes without a name: another"
                 " service, also one of the same name, starts without it"
             )
-
-
-def delete_owner(session: ApiSession, path: str, *, yes: bool) -> Json:
-    """Delete the stack, service or container at `path`. If the cluster would forget its data, name that and ask."""
-    from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
-
-    try:
-        return session.client.delete(path)
-    except ApiFailure as failure:
-        if failure.body.get("fieldName") != "loseData":
-            raise
-        session.note(clean(f"Warning: {failure.body['detail'].rpartition(';')[0]}. See `node problems`."))
-    session.confirm("Remove it all the same?", yes=yes)
-    return session.client.delete(f"{path}?loseData=true")
 
 
 def lose_data_option() -> Callable[[F], F]:

@@ -18,7 +18,7 @@ from node.cli.names import (
     pick,
     pick_serving,
 )
-from node.cli.session import ApiSession, Json
+from node.cli.session import ApiSession
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,15 +130,3 @@ def replaced_among(containers: Sequence[NamedRow]) -> set[str]:
     """Return the ids of containers that an upgrade has replaced: stopped, while another of the same name runs."""
     running = {each.names[0] for each in containers if each.row.get("state") == "running"}
     return {each.id for each in containers if each.row.get("state") == "stopped" and each.names[0] in running}
-
-
-def require_domain_options(session: ApiSession) -> None:
-    """Raise CliError if the daemon is of an older release, which would publish a domain without its options."""
-    if "domainOptions" not in session.client.get(f"{session.scope}/schemas/service")["resourceFields"]:
-        raise CliError("domains cannot have options", "the cluster's release lacks this", "`node upgrade`")
-
-
-def check_isolated(stack: Json, wanted: bool | None) -> None:
-    """Raise CliError if a stack was to be isolated, and a daemon of an older release has ignored that."""
-    if wanted and not stack.get("isolated"):
-        raise CliError(f"stack {stack['name']} is not isolated", "the cluster's release lacks this", "`node upgrade`")

@@ -17,8 +17,8 @@ WAIT_TIMEOUT = 360.0
 
 
 def list_releases(session: ApiSession, stack: Json) -> list[Json]:
-    """Fetch the releases of a stack, oldest first; none if the node is too old to have any."""
-    return session.client.list(f"{session.path('stack', stack['id'])}/releases") if "release" in stack else []
+    """Fetch the releases of a stack, oldest first."""
+    return session.client.list(f"{session.path('stack', stack['id'])}/releases")
 
 
 def run_release(session: ApiSession, stack: Json, action: str, body: Json) -> Json:

@@ -81,7 +81,6 @@ class RecordAlertRefusal(Command, frozen=True, kw_only=True, forbid_unknown_fiel
     """Record that a receiver has refused a message for good, so that later deliveries do not hide the loss."""
 
     SUBMITTED_BY = "leader"
-    SINCE = 6
 
     id: int
     refusal: str

@@ -55,7 +55,6 @@ class RewindTimers(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Let the timers of rows begin now if they begin in the future, as they do after the clock was set back."""
 
     SUBMITTED_BY = "leader"
-    SINCE = 6
 
     rows: tuple[tuple[str, int], ...]
     """(table, id) pairs."""

@@ -1,12 +1,11 @@
 """The base class of commands, which are the changes of the cluster state that the Raft log records."""
 
 import annotationlib
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 import msgspec
 
 from node.model import Confinement, Table
-from node.model.features import Since
 
 
 class CommandType(msgspec.StructMeta):
@@ -19,7 +18,7 @@ class CommandType(msgspec.StructMeta):
     def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
         if bases != (msgspec.Struct,):
             fields = {**_annotations_in(namespace), "who": str, "is_restricted": bool}
-            fields["confinement"] = Annotated[Confinement | None, Since(5)]
+            fields["confinement"] = Confinement | None
             namespace.update(__annotations__=fields, who="", is_restricted=False, confinement=None)
         return super().__new__(cls, name, bases, namespace, **config)
 
@@ -48,8 +47,6 @@ class Command(
     `user`: any node, on behalf of an API client. `host`: a host, about itself. `leader`: only the Raft leader, when
     it reconciles the state or admits a host.
     """
-    SINCE: ClassVar[int] = 1
-    """The feature level (the cluster-wide protocol version) that all hosts must support before the command is used."""
     INSERTS_INTO: ClassVar[Table | None] = None
     """For storage quotas: the table to which the command adds one row.
 

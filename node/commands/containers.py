@@ -5,13 +5,12 @@ service's primary container. An `address` is an IP on the overlay network, or No
 `why` is a reason for users and logs.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import ContainerConfig, ContainerStatus, PortBinding
-from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -61,7 +60,7 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     The old container keeps running until the new container has settled.
     """
     why: str
-    keeps_primary: Annotated[bool, Since(5)] = False
+    keeps_primary: bool = False
     """Whether to create only the sidekicks in `Upgrade.only_sidekicks`, beside the slot's present primary."""
 
 
@@ -107,9 +106,9 @@ class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fie
     why: str
     kills: bool = False
     """Whether to kill the container immediately, even if it is already being stopped."""
-    ends_wait: Annotated[bool, Since(5)] = False
+    ends_wait: bool = False
     """Whether to clear `Container.waits_for`, so that the container may start."""
-    attaches: Annotated[bool, Since(5)] = False
+    attaches: bool = False
     """Whether to return a detached sidekick to its primary instead (node.state.sidekick_upgrades)."""
 
 
@@ -157,7 +156,7 @@ class HealthVerdict(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     is_healthy: bool
     why: str = ""
     """Why the container is unhealthy."""
-    ready_port: Annotated[int | None, Since(5)] = None
+    ready_port: int | None = None
     """The container's `ready_port` at the time of the check."""
 
 

@@ -7,11 +7,10 @@ environment's hosts, and orders one through ACME. `secret` holds encrypted priva
 domain's certificate row as the sender read it; the command is refused if the row has changed since.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 from node.commands.command import Command
 from node.model import DnsDriver, SealedSecret
-from node.model.features import Since
 
 
 class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -64,7 +63,7 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """Milliseconds for which no other ACME order for this domain may begin."""
     is_checked: bool = True
     """Whether the domain passed its check. After repeated failed checks, an order is tried anyway."""
-    challenge_record: Annotated[str, Since(5)] = ""
+    challenge_record: str = ""
     """The name of the TXT record for dns-01, which is reserved too; empty for http-01."""
 
 
@@ -87,7 +86,6 @@ class SuggestDomainRenewal(Command, frozen=True, kw_only=True, forbid_unknown_fi
     """Record when the ACME server wants a domain's certificate to be renewed."""
 
     SUBMITTED_BY = "host"
-    SINCE = 6
 
     environment_id: int
     name: str
@@ -120,7 +118,6 @@ class AddDnsProvider(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
     SUBMITTED_BY = "user"
     INSERTS_INTO = "dns_providers"
-    SINCE = 5
 
     uuid: str
     environment_id: int
@@ -137,6 +134,5 @@ class RemoveDnsProvider(Command, frozen=True, kw_only=True, forbid_unknown_field
 
     SUBMITTED_BY = "user"
     UPDATES_TABLE = "dns_providers"
-    SINCE = 5
 
     id: int

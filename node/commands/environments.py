@@ -4,13 +4,12 @@ An environment is an isolated set of hosts and services. Its members are the use
 identified by `external_id` and `external_id_type`; the type `rancher_id` means a local account.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import Issuer, JoinTokenConfig, MemberRole, Orchestration
-from node.model.features import Since
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -36,8 +35,8 @@ class CreateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     """The id of the account whose storage quota the environment uses while it has no hosts."""
     orchestration: Orchestration = "cattle"
     """The orchestrator; `cattle` means only Corral's own scheduler."""
-    allows_host_privileges: Annotated[bool, Since(5)] = False
-    """Whether its members and keys get privileges on hosts.  Below feature level 5 they always do."""
+    allows_host_privileges: bool = False
+    """Whether its members and keys get privileges on hosts."""
 
 
 class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -67,9 +66,9 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     """The new orchestrator, which can be changed only while the environment is empty."""
     kubernetes_version: str | None = None
     kubernetes_image_prefix: str | None = None
-    allows_host_privileges: Annotated[bool | None, Since(5)] = None
+    allows_host_privileges: bool | None = None
     """Whether its members and keys get privileges on hosts."""
-    api_domain: Annotated[str | None, Since(5)] = None
+    api_domain: str | None = None
     """The name under which to publish Corral's API and pages; empty ends that."""
 
 
@@ -153,12 +152,12 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Whether the key works only for `/metrics`."""
     proxy_for: int | None = None
     """If set, the key works only at the Kubernetes or Swarm API proxy of the environment with this id."""
-    expires: Annotated[int | None, Since(5)] = None
+    expires: int | None = None
     """When the key stops working, in epoch milliseconds; None if it never does."""
-    stack_id: Annotated[int | None, Since(5)] = None
+    stack_id: int | None = None
     """The only stack that an environment's key may change; None if there is no such limit."""
-    issuer: Annotated[Issuer | None, Since(5)] = None
-    """Who created the key; None for its own account's session, an administrator without an account, and release 0.4."""
+    issuer: Issuer | None = None
+    """Who created the key; None for its own account's session, and for an administrator without an account."""
 
 
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -8,7 +8,6 @@ class SetGitSource(Command, GitSourceConfig, frozen=True, kw_only=True, forbid_u
     """Let a stack follow a branch, or change how it does. This cancels a running redeploy, and requests a new one."""
 
     SUBMITTED_BY = "user"
-    SINCE = 5
 
     id: int
     uuid: str
@@ -19,7 +18,6 @@ class RemoveGitSource(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Stop following the branch, and cancel a running redeploy. The services stay as they are."""
 
     SUBMITTED_BY = "user"
-    SINCE = 5
 
     id: int
 
@@ -28,7 +26,6 @@ class ReportGitFetch(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Record the outcome of a contact with the repository. It is ignored unless the source still has this `url`."""
 
     SUBMITTED_BY = "leader"
-    SINCE = 5
 
     id: int
     url: str
@@ -41,7 +38,6 @@ class AdvanceGitDeployment(Command, frozen=True, kw_only=True, forbid_unknown_fi
     """Record the progress of the running redeploy of a stack that follows a branch."""
 
     SUBMITTED_BY = "leader"
-    SINCE = 5
 
     id: int
     redeploy: int

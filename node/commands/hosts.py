@@ -4,11 +4,10 @@
 network between hosts. `why` is a reason for users and logs.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 from node.commands.command import Command
 from node.model import EngineProblem, HostFacts, OrchestratorStatus
-from node.model.features import Since
 from node.model.hosts import HostAlarm
 from protocol.ids import NodeId
 
@@ -55,7 +54,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """What keeps the host's Docker from running containers; empty if it works."""
     disk_is_full: bool | None = None
     is_tunnel_down: bool | None = None
-    may_run_leftovers: Annotated[bool | None, Since(5)] = None
+    may_run_leftovers: bool | None = None
 
 
 class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -166,42 +165,11 @@ class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_field
     """
 
     SUBMITTED_BY = "user"
-    SINCE = 5
 
     name: str
     host_ids: tuple[int, ...]
     for_global_service: bool = False
     """Whether to record the copies like those that a global service has left, which attract other services last."""
-
-
-class RecordFoundCopies(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record the copies of the volume or folder `name` on these hosts as data that a service has left there."""
-
-    SUBMITTED_BY = "leader"
-    SINCE = 5
-
-    service_id: int
-    """0 if the owner is unknown. Such copies attract containers last, like those that a global service has left."""
-    name: str
-    host_ids: tuple[int, ...]
-
-
-class MarkUnconfirmedCopies(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Note in `Host.unconfirmed_users` that a service may have left these hosts' copies of a volume or folder."""
-
-    SUBMITTED_BY = "leader"
-    SINCE = 5
-
-    service_id: int
-    name: str
-    host_ids: tuple[int, ...]
-
-
-class FinishDataSearch(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Clear `Cluster.awaits_data_search`, after all copies that the search has found are recorded."""
-
-    SUBMITTED_BY = "leader"
-    SINCE = 5
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -7,7 +7,6 @@ class StartRun(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, t
     """Open a run of the scheduled job `id`; the planner then adds its container.  Used by the planner and clients."""
 
     SUBMITTED_BY = "user"
-    SINCE = 5
 
     id: int
     due: int | None = None
@@ -18,7 +17,6 @@ class UpdateRun(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     """Record what holds up the open run of the scheduled job `id`, or end that run and stop its container."""
 
     SUBMITTED_BY = "leader"
-    SINCE = 5
 
     id: int
     number: int

@@ -4,11 +4,8 @@ A redeploy resolves the image tags of a stack (a group of services) again, and u
 changed. A webhook is a secret URL that triggers a redeploy.
 """
 
-from typing import Annotated
-
 from node.commands.command import Command
 from node.model import RedeployStep, Webhook
-from node.model.features import Since
 
 
 class AddWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -36,7 +33,7 @@ class RedeployStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     SUBMITTED_BY = "user"
 
     id: int
-    is_forced: Annotated[bool, Since(5)] = False
+    is_forced: bool = False
     """As in RedeployRequest."""
 
 

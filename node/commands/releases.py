@@ -22,7 +22,6 @@ class DeployRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Atomically apply changes to a stack's services, and open a release that the leader follows to its end."""
 
     SUBMITTED_BY = "user"
-    SINCE = 5
 
     id: int
     key: str
@@ -47,7 +46,6 @@ class AdvanceRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Record the progress or outcome of the open release, atomically with the changes that finish or undo it."""
 
     SUBMITTED_BY = "leader"
-    SINCE = 5
 
     id: int
     number: int

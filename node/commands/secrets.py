@@ -5,13 +5,12 @@ its public key before they enter a command. `copies` holds the private key, seal
 `Host.seal_name`.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import RegistryConfig, SealedSecret
-from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
@@ -170,7 +169,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The re-encrypted secret for the row `id` of `table`. Ignored if the row no longer holds `before`."""
 
-    table: Annotated[SecretTable, Since(5, ("dns_providers", "git_sources"))]
+    table: SecretTable
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -4,8 +4,6 @@ A stack is a named group of services. A link makes another service reachable und
 default settings for rolling upgrades. `routes` are keyed by the name of a load balancer service.
 """
 
-from typing import Annotated
-
 import msgspec
 
 from node.commands.command import Command
@@ -21,7 +19,6 @@ from node.model import (
     UsualPace,
     WantedLink,
 )
-from node.model.features import Since
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
 """The links of each service, by its name, as (alias, target) pairs.
@@ -87,7 +84,7 @@ class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     description: str | None = None
     variables: dict[str, str] | None = None
     """The values for `${NAME}` in the stack's compose files."""
-    is_isolated: Annotated[bool | None, Since(5)] = None
+    is_isolated: bool | None = None
 
 
 class RemoveStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -171,7 +168,7 @@ class ActivateService(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     SUBMITTED_BY = "user"
 
     id: int
-    skips_ended_jobs: Annotated[bool, Since(5)] = False
+    skips_ended_jobs: bool = False
     """Whether jobs that had ended before the service was stopped stay ended, instead of running again."""
 
 

@@ -4,12 +4,11 @@ A stack is a group of services. A launch config holds a container's settings. Si
 containers. Arrows show the states that the service goes through.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 from node.commands.command import Command
 from node.commands.services import StackLinks, StackRoutes, StackSecret, StackService, UpdateService
 from node.model import ImageBuild, LaunchConfig, Sidekick, StackFiles
-from node.model.features import Since
 from node.model.upgrades import UpgradePace
 
 UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupgrade"]
@@ -38,7 +37,7 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """Whether the user accepts that the new containers lack volumes or folders that the old ones write to."""
     skip_dependencies: tuple[str, ...] = ()
     """Names in `depends_on` that this upgrade does not wait for."""
-    keeps_primary: Annotated[bool, Since(5)] = False
+    keeps_primary: bool = False
     """Whether to replace only `sidekicks` and the containers that use their volumes or network."""
 
 
@@ -124,7 +123,7 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     routes: dict[str, StackRoutes] = {}
     """The routing rules of each load balancer, by service name."""
     secrets: tuple[StackSecret, ...] = ()
-    is_isolated: Annotated[bool | None, Since(5)] = None
+    is_isolated: bool | None = None
     """None leaves the isolation of the stack as it is."""
 
 

@@ -27,7 +27,6 @@ class SetBackupSchedule(Command, frozen=True, kw_only=True, forbid_unknown_field
     """Replace the backup settings of the environment that has the repository `id`."""
 
     SUBMITTED_BY = "user"
-    SINCE = 5
     UPDATES_TABLE = "backup_repositories"
 
     id: int

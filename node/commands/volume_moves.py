@@ -56,12 +56,3 @@ class ReleaseVolumes(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
     node: NodeId
     uuid: str
-
-
-class SuspendMoveLabels(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Keep the older service `id` from moving without its data: see node.state.rules.disposable_providers."""
-
-    SUBMITTED_BY = "leader"
-    SINCE = 5
-
-    id: int

@@ -239,7 +239,7 @@ def _pack(each: RelativeMount, below: Mapping[str, PathKind], project: Project, 
         else:
             each.is_emptied = not context.has_value(running.name, packed.value)
     if packed.entries and not each.source and not each.is_inherited_or_nested:
-        # These kinds stay in memory on hosts, and need no feature level.
+        # These kinds stay in memory on hosts.
         name, root = f"{project.name}.copy.{_identity(each.shown)}", packed.entries[0]
         if each.kind == "file":
             each.mount, each.value = SecretMount(name, "", root.uid, root.gid, root.mode), root.content
@@ -284,10 +284,6 @@ def _rewritten(
                 volumes.append(f"{each.source}:{target}:{access}{'' if is_folder(each.source) else ',nocopy'}")
             if each.mount:
                 secrets.append(msgspec.structs.replace(each.mount, target=target))
-    # To drop the seeds of release 0.4 would replace containers for nothing.
-    earlier = (one for service, one in _launches(context.running) if service.name == config.name)
-    seeds = (mount for one in earlier for mount in one.secrets if mount.kind == "seed")
-    secrets += (seed for seed in seeds if any(is_within(source, [seed.target]) for source, _, _ in _binds(volumes)))
     return msgspec.structs.replace(launch, data_volumes=tuple(volumes), secrets=tuple(dict.fromkeys(secrets)))
 
 

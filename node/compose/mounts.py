@@ -19,7 +19,7 @@ from node.state.secrets import MAX_VALUE_BYTES
 _BELOW_PWD = re.compile(r"\$(?:PWD|\{PWD\})[/:]")
 _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 _EXTENSIONS: Mapping[str, Callable[[Value], object]] = {
-    "kind": values.one_of("folder", "seed", "project-file", "project-folder"),
+    "kind": values.one_of("folder", "project-file", "project-folder"),
     "image": Value.text,
     "shared": values.boolean,
 }

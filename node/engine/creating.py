@@ -11,7 +11,6 @@ from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, reus
 from node.engine.balancer_folder import BalancerFolder
 from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
 from node.engine.secret_folder import SecretFolder
-from node.engine.seeding import write_seeds
 from node.model import DeviceRequest
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec, EngineError
@@ -35,7 +34,6 @@ def create_container(
 
     `resolv_conf`, if given, is mounted at /etc/resolv.conf. `secrets` provides the secret files to mount. `contents`
     records the initial files of each new anonymous volume. `balancers` is the parent of the load balancers' folders.
-    Missing bind-mounted host paths are first filled from their seeds (node.engine.seeding).
     """
     launch = spec.launch
     fields = msgspec.to_builtins(launch)
@@ -49,7 +47,6 @@ def create_container(
     reused = reused_mounts(client, spec, (*inherited, *mounts))
     if mounts or reused:
         host_config["Mounts"] = [*mounts, *reused]
-    write_seeds(client, spec, secrets.seeds_of(launch.labels.get(UUID_LABEL, ""), launch.secrets))
     networking = None
     if spec.address is not None:
         networking = client.create_networking_config(

@@ -7,7 +7,7 @@ start a container without them.  Nothing is written unless the folder is on a tm
 import hashlib
 import os
 import shutil
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -56,19 +56,6 @@ class SecretFolder(msgspec.Struct, frozen=True):
             shutil.rmtree(folder, ignore_errors=True)  # Docker must not start the container with half a file.
             why = f"cannot write its secrets to {self.path}: {error.strerror}"
             raise EngineError("failed", f"{why}; see `df {self.path.parent}` on its host") from error
-
-    def seeds_of(self, uuid: str, secrets: Sequence[SecretMount]) -> Iterator[tuple[str, list[ArchiveEntry]]]:
-        """Yield (host path, entries) for each of a container's seeds, which `write` must have stored.
-
-        A seed is a secret with the initial contents of a bind-mounted host path. Raises EngineError.
-        """
-        for number, mount in enumerate(secrets):
-            if mount.kind == "seed":
-                try:
-                    value = (self.folder_of(uuid) / _name(number, mount)).read_bytes()
-                except OSError as error:
-                    raise EngineError("failed", f"cannot read {mount.name}: {error.strerror}") from error
-                yield mount.target, _entries(mount, value)
 
     def version_of(self, uuid: str) -> int:
         """Return the version of a container's files, 0 if it has none."""

@@ -75,7 +75,6 @@ from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.rules.privileges import requests_api_key
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
-from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM, lacks_data_rules
 from protocol.ids import NodeId
 
 DEBOUNCE_DELAY = 0.005
@@ -184,8 +183,6 @@ class Agent:
         """Whether the latest round found this host fenced, and no container running or starting."""
         self._abandoned_until = -inf
         """Until when Docker may still carry out a start whose step was cancelled."""
-        self._delays_drain = False
-        """Whether the latest round found the reason for LEFTOVER_ALARM."""
 
     @property
     def part(self) -> Part:
@@ -195,7 +192,6 @@ class Agent:
             self.run,
             wakes_on=("own containers",),
             wake=self.wakeup.set,
-            alarms=lambda: (LEFTOVER_ALARM,) if self._delays_drain else (),
             why_not_halted=self._why_not_halted,
         )
 
@@ -243,14 +239,6 @@ class Agent:
         if any(one.busy and issubclass(one.busy, Launch) for one in self._memory.attempts.values()):
             self._abandoned_until = trio.current_time() + LAST_STEPS_TIMEOUT
         self._memory = AgentMemory()
-
-    def report_again(self) -> None:
-        """Resend every container status that differs from the state.
-
-        Needed after a cluster upgrade, since earlier reports omitted fields that not all hosts knew.
-        """
-        self._memory = note_report_lost(self._memory)
-        self.wakeup.set()
 
     def _wake(self) -> None:
         self.wakeup.set()
@@ -356,7 +344,6 @@ class Agent:
             nursery.start_soon(self._report, plan.observations)
         if host.may_run_leftovers and host.up and not runs_leftovers(state, containers):
             nursery.start_soon(self._report_no_leftovers)
-        self._delays_drain = lacks_data_rules(state) and host.state == "inactive" and runs_leftovers(state, containers)
         held = self._quiescer.held() if self._quiescer and plan.actions else ()
         self._begin(nursery, (each for each in plan.actions if each.key not in held))
         return _seconds_until_next_round(plan, now) if has_caught_up else CATCH_UP_POLL

@@ -3,11 +3,10 @@
 Times are in epoch milliseconds. A `scope` is the id of an environment, or CLUSTER_WIDE for all of them.
 """
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.row import Row
 from node.model.secret_purposes import receiver_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
@@ -92,9 +91,9 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
     """Failed attempts since the last successful delivery."""
     failing_since: int | None = None
     error: str = ""
-    refusal: Annotated[str, Since(6)] = ""
+    refusal: str = ""
     """The last message that was dropped because the receiver refused it for good, with the reason."""
-    refused_at: Annotated[int, Since(6)] = 0
+    refused_at: int = 0
 
     @property
     def problem_key(self) -> str:

@@ -1,10 +1,8 @@
 """Entries of the audit log."""
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 import msgspec
-
-from node.model.features import Since
 
 AuthType = Literal["AdminAuth", "BasicAuth", "RegistrationToken", "TokenAccount", "TokenAuth"]
 """How a caller authenticated, in the words of the v1 API's audit logs."""
@@ -37,7 +35,7 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """The changed resource as it was before; JSON."""
     times: int = 1
     """How many equal refusals this entry stands for."""
-    issuer_id: Annotated[int | None, Since(5)] = None
+    issuer_id: int | None = None
     """The account that created the environment's key or the webhook that was used, if that is known."""
 
     @property

@@ -1,11 +1,10 @@
 """The cluster-wide record of the state: identity, overlay settings, and the progress of cluster operations."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.authority import CaRotation
-from node.model.features import Since
 from node.model.key_rotations import KeyRotation
 from node.model.self_upgrade import ClusterUpgrade
 from node.model.state_backups import Restore, StateBackup
@@ -62,8 +61,6 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
 
     Only for problems whose start no row records; see node.capabilities.monitoring.plan.problems.
     """
-    awaits_data_search: Annotated[bool, Since(5)] = False
-    """Whether the hosts have yet to be searched for data whose records feature level 4 has erased."""
 
     @property
     def ca_step(self) -> int:

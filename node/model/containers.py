@@ -4,12 +4,11 @@ A unit is a service's main container (the primary) with its sidecars (sidekicks)
 service. A job is a container that runs to completion. Times are in epoch milliseconds.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.health import EngineHealth, Health, HealthCheck
 from node.model.launch import LaunchConfig
 from node.model.row import StatefulRow
@@ -40,11 +39,6 @@ ContainerPhase = Literal["none", "pulling", "created", "running", "exited", "err
 
 LEAKED_PORT_ADVICE = "if this lasts, run `systemctl restart docker` on that host, which also restarts its containers"
 """The end of a container's message if Docker has reserved its port for no container."""
-UNWRITTEN_VOLUME_MARK = "/"
-"""The `host_volume` that stands for `has_unwritten_volumes` below feature level 5, which lacks that field.
-
-No volume has this name, so Corral 0.4 stores it without acting on it.
-"""
 
 
 class ContainerStatus(
@@ -77,26 +71,21 @@ class ContainerStatus(
     """The host's build of the image; reported only if the row has no build yet, or a different one."""
     anonymous_volumes: dict[str, str] = {}
     """Its anonymous volumes that hold data: path in the container → volume name."""
-    has_unwritten_volumes: Annotated[bool, Since(5)] = False
+    has_unwritten_volumes: bool = False
     """Whether the container has an anonymous volume without data, to which it may still write when it stops."""
     host_volume: str = ""
     """The name of one of the container's volumes that may expose any folder of the host; empty if there is none.
 
-    That applies to a volume with options, or with a driver other than `local`. It may also be UNWRITTEN_VOLUME_MARK.
+    That applies to a volume with options, or with a driver other than `local`.
     """
-    quiesced_for: Annotated[QuiesceReason, Since(5)] = ""
+    quiesced_for: QuiesceReason = ""
     """Set while its host pauses or stops it on purpose, which then counts as no failure."""
-    awaits_twin: Annotated[bool, Since(5)] = False
+    awaits_twin: bool = False
     """Whether the container cannot start because another runs the same program on its data (node.plan.host.twins)."""
-    oom_kills: Annotated[int, Since(6)] = 0
+    oom_kills: int = 0
     """How often the kernel has killed one of its processes for lack of memory. A burst counts once."""
-    oom_killed_at: Annotated[int, Since(6)] = 0
+    oom_killed_at: int = 0
     """The time of the last such kill, in milliseconds since the epoch."""
-
-    @property
-    def may_write_at_stop(self) -> bool:
-        """Whether the host has reported `has_unwritten_volumes`, at any feature level."""
-        return self.has_unwritten_volumes or self.host_volume == UNWRITTEN_VOLUME_MARK
 
     @property
     def has_only_exited(self) -> bool:
@@ -169,17 +158,17 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
 
     If so, the container gets no volume that may expose the host's files, unless it is in `launch.volume_options`.
     """
-    trusted_volumes: Annotated[tuple[str, ...] | None, Since(5)] = None
+    trusted_volumes: tuple[str, ...] | None = None
     """Empty if a user without host privileges wrote the launch config, otherwise None; see `Service`."""
     host_volume: str = ""
     """The name of a volume that its host has found to expose the host's files; empty if none."""
     killed_start: int | None = None
     """The `started` time of a run that is to be killed at once.  Later runs get their stop timeout again."""
-    healthy_run: Annotated[int, Since(5)] = 0
+    healthy_run: int = 0
     """The value of `seen.starts` in the last run that was healthy; recorded when the container stops being healthy."""
-    waits_for: Annotated[int | None, Since(5)] = None
+    waits_for: int | None = None
     """The id of a predecessor with an anonymous volume. While this is set, the container is created but not started."""
-    ready_port: Annotated[int | None, Since(5)] = None
+    ready_port: int | None = None
     """The port of a domain, until it has accepted a connection.  So long the container counts as initializing."""
 
     @property

@@ -6,9 +6,8 @@ An order is a request to an ACME server. A check tests beforehand that the domai
 epoch milliseconds.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
-from node.model.features import Since
 from node.model.row import Row
 from node.model.secret_purposes import dns_provider_purpose, domain_purpose, issuer_purpose
 from node.model.secrets import SealedSecret
@@ -96,9 +95,9 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """When the latest orders began, oldest first."""
     issued: tuple[int, ...] = ()
     """Like `orders`, but without the orders that are known to have failed."""
-    challenge_record: Annotated[str, Since(5)] = ""
+    challenge_record: str = ""
     """The name of the TXT record of the latest order with dns-01; empty if all have used http-01."""
-    suggested_renewal_at: Annotated[int, Since(6)] = 0
+    suggested_renewal_at: int = 0
     """When the ACME server wants this certificate to be renewed (ARI, RFC 9773); 0 if it has not said."""
 
     @property

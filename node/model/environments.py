@@ -1,10 +1,9 @@
 """Rows of environments, their members, join tokens and API keys."""
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.orchestration import Orchestration, SwarmRecord
 from node.model.row import Row
 from node.model.secret_purposes import token_purpose
@@ -22,8 +21,6 @@ class Confinement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     stack_id: int | None = None
     """The only stack that the requester may change; None if there is no such limit."""
-    ignores_names: Annotated[bool, Since(6)] = False
-    """Whether node.state.ownership alone decides what that stack may use. Otherwise names must have its prefix, too."""
 
 
 class Issuer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -57,9 +54,9 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     kubernetes_image_prefix: str = ""
     """This and `kubernetes_version` are user overrides.  Empty keeps what is running, or at first Corral's default."""
     swarm: SwarmRecord | None = None
-    is_confined: Annotated[bool, Since(5)] = False
-    """Whether its members and keys have no privileges on hosts.  False in environments that release 0.4 has created."""
-    api_domain: Annotated[str, Since(5)] = ""
+    is_confined: bool = False
+    """Whether its members and keys have no privileges on hosts."""
+    api_domain: str = ""
     """The name under which its built-in balancer publishes Corral's API and pages; empty for none."""
 
 
@@ -100,12 +97,12 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Whether it opens only `/metrics`."""
     proxy_for: int | None = None
     """If set, the key works only at this environment's Kubernetes or Swarm proxy."""
-    expires: Annotated[int | None, Since(5)] = None
+    expires: int | None = None
     """When the key stops working, in epoch milliseconds; None if it never does."""
-    stack_id: Annotated[int | None, Since(5)] = None
+    stack_id: int | None = None
     """The only stack that an environment's key may change; None if there is no such limit."""
-    issuer: Annotated[Issuer | None, Since(5)] = None
-    """Who created the key; None for its own account's session, an administrator without an account, and release 0.4."""
+    issuer: Issuer | None = None
+    """Who created the key; None for its own account's session, an administrator without an account, or if unknown."""
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -4,12 +4,11 @@ A node is the Corral daemon on a host. A slot is a container's position in its s
 container. Times are in epoch milliseconds.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.drain import Drain
-from node.model.features import Since
 from node.model.orchestration import OrchestratorStatus
 from node.model.row import StatefulRow
 from node.model.volume_moves import Hold, VolumeMove
@@ -98,10 +97,7 @@ class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
 
     @property
     def is_about_server_errors(self) -> bool:
-        """Whether the alarm says that the service `about` answers most requests with 5xx.
-
-        Such an alarm has no kind of its own: a cluster with hosts of release 0.4 would refuse the host's whole report.
-        """
+        """Whether the alarm says that the service `about` answers most requests with 5xx."""
         return self.kind == "alarm" and self.about != 0
 
 
@@ -115,7 +111,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "inactive", "removed"] = "active"
     up: bool = True
     """Whether the leader considers the host alive, from gossip; False is the agentState `reconnecting` in the API."""
-    returned_at: Annotated[int | None, Since(5)] = None
+    returned_at: int | None = None
     """When the host last came up after it had been down, in epoch milliseconds."""
     address: str = ""
     """The address at which other hosts reach it."""
@@ -138,7 +134,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Whether Docker's disk is nearly full: node.plan.host.disk."""
     is_tunnel_down: bool = False
     """Whether it reports that its tunnel reaches no other host: node.plan.tunnel_health."""
-    may_run_leftovers: Annotated[bool, Since(5)] = False
+    may_run_leftovers: bool = False
     """Whether the host has yet to confirm that the containers that were given up during its outage have stopped."""
     start: str = ""
     """The id of the latest daemon run that the cluster accepted as this host; it reveals cloned data folders."""
@@ -155,15 +151,15 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     Each entry is a volume name or folder path, with the id of the service that last used it (0 for none).
     """
-    volume_slots: Annotated[dict[str, int], Since(5)] = {}
+    volume_slots: dict[str, int] = {}
     """A name in `volumes` → the number of the replica that owns the data, if its service has data per host.
 
     It is 0 if only global services have left the data, and -1 if they could not write to it.
     """
-    volume_sharers: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
+    volume_sharers: dict[str, tuple[int, ...]] = {}
     """A name in `volumes` → the ids of other services that have left the same copy; 0 for users that are gone."""
-    unconfirmed_users: Annotated[dict[str, tuple[int, ...]], Since(5)] = {}
-    """A volume or folder on this host → the ids of the services that may have left it at feature level 4.
+    unconfirmed_users: dict[str, tuple[int, ...]] = {}
+    """A volume or folder on this host → the ids of the services that a migration could not rule out as its users.
 
     A service's entry ends when one of its containers leaves that data here, which is then recorded in `volumes`.
     """

@@ -3,11 +3,10 @@
 A unit is a service's main container (the primary) together with its sidecars (sidekicks).
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.health import HealthCheck
 
 CAPABILITIES = (
@@ -68,20 +67,17 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
     The factory makes msgspec always encode this field. It would detect a plain default by object identity, which for
     this number differs between replicas.
     """
-    kind: Annotated[Literal["file", "folder", "seed", "project-file", "project-folder"], Since(5, PROJECT_KINDS)] = (
-        "file"
-    )
+    kind: Literal["file", "folder", "project-file", "project-folder"] = "file"
     """How the secret is delivered.
 
-    A `file` or `folder` is mounted. A `seed` is instead unpacked at `target` on the host, if nothing is there. For
-    `folder` and `seed`, the secret's value is an archive (node.model.folder_archives).
+    A `file` or `folder` is mounted. For a `folder`, the secret's value is an archive (node.model.folder_archives).
 
     A `project-file` or `project-folder` (node.model.file_trees) updates the named volume at `target`, or is mounted
     read-only if there is none. An empty `project-folder` secret leaves the volume as it is.
     """
-    image: Annotated[str, Since(5)] = ""
+    image: str = ""
     """The local image with the content, if that is too large for the secret. The secret then has the key."""
-    shared: Annotated[bool, Since(5)] = False
+    shared: bool = False
     """Whether several containers may write to the volume at `target`."""
 
     @property
@@ -143,7 +139,7 @@ class LaunchConfig(
     restart_policy: str | None = None
     """For stand-alone containers only: `no`, `always`, `on-failure[:n]`; the agent restarts containers of services."""
     requested_host_id: int | None = None
-    valid_host_ids: Annotated[tuple[int, ...], Since(5)] = ()
+    valid_host_ids: tuple[int, ...] = ()
     """The hosts among which the scheduler chooses; empty for all."""
     start_on_create: bool = True
     """If not, new containers stay stopped until they are started by hand."""

@@ -43,7 +43,7 @@ class BuildOptions(
     needs_buildkit: bool = False
     """Whether to fail rather than use the classic builder."""
     is_confined: bool = False
-    """Whether the requester lacks host privileges. Only the API sets this, from feature level 5 on.
+    """Whether the requester lacks host privileges. Only the API sets this.
 
     Docker then fetches no URLs for the build, and builds that are not confined never use what it leaves in the cache.
     """

@@ -1,10 +1,9 @@
 """An environment's orchestrator (Cattle, Kubernetes or Swarm), and its status on each host."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.model.features import Since
 from protocol.ids import NodeId
 
 Orchestration = Literal["cattle", "kubernetes", "swarm"]
@@ -46,7 +45,7 @@ class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     """The host's node id in Docker Swarm."""
     swarm_epoch: int = 0
     """The `SwarmRecord.epoch` that the host has acted on."""
-    pod_data: Annotated[tuple[str, ...], Since(6)] = ()
+    pod_data: tuple[str, ...] = ()
     """Descriptions of the Kubernetes data that only this host has, such as `volume claim shop/db`; a sample."""
 
 

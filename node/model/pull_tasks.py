@@ -1,11 +1,10 @@
 """Rows of images that hosts pull before a container needs them."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.row import Row
 
 
@@ -33,7 +32,7 @@ class PullTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """With `cached`, only hosts that already have some version of the image pull it."""
     name: str | None = None
     description: str | None = None
-    spares_host_login: Annotated[bool, Since(6)] = False
+    spares_host_login: bool = False
     """Whether root's own `docker login` on the hosts must not be used."""
 
 

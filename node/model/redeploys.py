@@ -4,12 +4,11 @@ The tags are those of the services' images, and a build is the exact image behin
 milliseconds.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.environments import Confinement, Issuer
-from node.model.features import Since
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -22,8 +21,8 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     created: int = 0
     is_confined: bool = False
     """Whether a user with the role `restricted` created the webhook, which then has only that role's rights."""
-    issuer: Annotated[Issuer | None, Since(5)] = None
-    """Who created the webhook; None for an administrator without an account, and for webhooks of release 0.4."""
+    issuer: Issuer | None = None
+    """Who created the webhook; None for an administrator without an account, or if unknown."""
 
 
 class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -33,9 +32,9 @@ class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """The caller's display name."""
     is_confined: bool = False
     """Whether the caller has only the rights of the role `restricted`."""
-    confinement: Annotated[Confinement | None, Since(5)] = None
+    confinement: Confinement | None = None
     """The caller's limits; None if it may have privileges on hosts."""
-    is_forced: Annotated[bool, Since(5)] = False
+    is_forced: bool = False
     """Whether a stack that follows a branch deploys its head even if that was tried last, or the stack is stopped."""
 
 

@@ -4,12 +4,11 @@ A launch config says how to run a container. A slot is a container's position in
 sidecar. A redeploy upgrades the services whose image tags have moved. Times are in epoch milliseconds.
 """
 
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.row import StatefulRow
@@ -100,13 +99,13 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """Only a `loadBalancerService` has one."""
     external: ExternalTarget | None = None
     """Only an `externalService` has one."""
-    backup: Annotated[dict[str, str] | None, Since(5)] = None
+    backup: dict[str, str] | None = None
     """The backup settings that override the environment's (node.state.rules.backups).
 
     While a service has None here, its `corral.backup` labels apply instead.
     """
-    networks: Annotated[tuple[ServiceNetwork, ...] | None, Since(5)] = None
-    schedule: Annotated[Schedule | None, Since(5)] = None
+    networks: tuple[ServiceNetwork, ...] | None = None
+    schedule: Schedule | None = None
     """Makes the service a scheduled job (node.state.tables.job_runs).  It can be changed, but not added or removed."""
 
 
@@ -132,7 +131,7 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     """A label selector. This service is linked to each service whose launch config matches."""
     selector_container: str = ""
     """A label selector. This service's DNS name also resolves to the containers that match."""
-    networks: Annotated[tuple[ServiceNetwork, ...], Since(5)] = ()
+    networks: tuple[ServiceNetwork, ...] = ()
     """The networks of the service and its sidekicks; empty means the stack's network `default`."""
 
 
@@ -192,20 +191,20 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
 
     If so, the service gets no volume that may expose the host's files, unless it is in `launch.volume_options`.
     """
-    trusted_volumes: Annotated[tuple[str, ...] | None, Since(5)] = None
+    trusted_volumes: tuple[str, ...] | None = None
     """The named volumes from before a user without host privileges first wrote a launch config; None until then."""
     host_volume: str = ""
     """The name of a volume that a host has found to expose its files, by a driver or options; empty if none."""
-    had_several_writers: Annotated[bool, Since(5)] = False
+    had_several_writers: bool = False
     """Whether the service's scale was ever changed while several of its containers wrote to one volume.
 
     If so, scaling it up is exempt from the check that a volume has only one writer (node.state.rules.single_writer).
     """
-    backup_changed_at: Annotated[int, Since(5)] = 0
+    backup_changed_at: int = 0
     """When `backup` last changed.  A new schedule is not overdue for the time before."""
-    runs: Annotated[tuple[JobRun, ...], Since(5)] = ()
+    runs: tuple[JobRun, ...] = ()
     """The last runs of a scheduled job, oldest first.  Only the last can be open."""
-    due_after: Annotated[int, Since(5)] = 0
+    due_after: int = 0
     """The time up to which the due times of `schedule` have had their run, or need none."""
 
     @property

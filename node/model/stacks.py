@@ -4,11 +4,10 @@ A *release* is one deployment of a whole stack, which either succeeds or is roll
 milliseconds.
 """
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.redeploys import Redeploy, RedeployRequest, Webhook
 from node.model.row import StatefulRow
 from node.model.services import ServiceChange, WantedLink
@@ -94,7 +93,7 @@ class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=T
     environment_id: int
     name: str
     description: str | None = None
-    is_isolated: Annotated[bool, Since(5)] = False
+    is_isolated: bool = False
     """Whether the stack's containers accept connections only from their peers (node.plan.host.isolation)."""
 
 
@@ -108,7 +107,7 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     redeploy: Redeploy | None = None
     redeploy_request: RedeployRequest | None = None
     """A requested redeploy that has not begun yet."""
-    releases: Annotated[tuple[Release, ...], Since(5)] = ()
+    releases: tuple[Release, ...] = ()
     """The latest releases, oldest first.  Only the last one can be open."""
 
     @property

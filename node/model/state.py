@@ -6,7 +6,7 @@ Environment is the API's `project`, a Stack is its `environment`.
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -21,7 +21,6 @@ from node.model.containers import Container
 from node.model.control_plane import ControlPlane
 from node.model.domain_certificates import DnsProvider, DomainCertificate, DomainIssuer
 from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
-from node.model.features import Since
 from node.model.git_sources import GitSource
 from node.model.history import History
 from node.model.hosts import Host
@@ -79,8 +78,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     control_planes: dict[int, ControlPlane] = {}
     alert_receivers: dict[int, AlertReceiver] = {}
     alert_silences: dict[int, AlertSilence] = {}
-    dns_providers: Annotated[dict[int, DnsProvider], Since(5)] = {}
-    git_sources: Annotated[dict[int, GitSource], Since(5)] = {}
+    dns_providers: dict[int, DnsProvider] = {}
+    git_sources: dict[int, GitSource] = {}
     """By the id of their stack."""
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""

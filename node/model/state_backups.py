@@ -3,11 +3,8 @@
 Times are in epoch milliseconds.
 """
 
-from typing import Annotated
-
 import msgspec
 
-from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -40,5 +37,5 @@ class Restore(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     at: int
     is_paused: bool = False
     """Until an administrator resumes the cluster, no container is started, stopped, moved or removed."""
-    given_up: Annotated[tuple[GivenUpHost, ...], Since(5)] = ()
-    """The hosts that must be off before the cluster is resumed. Empty afterwards, and below feature level 5."""
+    given_up: tuple[GivenUpHost, ...] = ()
+    """The hosts that must be off before the cluster is resumed. Empty afterwards."""

@@ -1,10 +1,9 @@
 """How traffic reaches services: the port rules of load balancers, domains, and targets outside the cluster."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.health import HealthCheck
 
 ListenerProtocol = Literal["http", "https", "tcp", "tls"]
@@ -96,8 +95,8 @@ class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     """The target port in the service's containers."""
     path: str = ""
     """A prefix; empty: the whole site."""
-    custom_options: Annotated[DomainOptions | None, Since(5)] = None
-    """None if no option is set.  An empty record would be encoded, and release 0.4 cannot read that."""
+    custom_options: DomainOptions | None = None
+    """None if no option is set."""
 
     @property
     def options(self) -> DomainOptions:

@@ -6,12 +6,10 @@ milliseconds.
 """
 
 from bisect import bisect_left
-from typing import Annotated
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.launch import LaunchConfig, Sidekick
 
 STEADY_MS = 2000
@@ -91,7 +89,7 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     If `interim` is not empty and this upgrade fails before it begins, the superseded upgrade is reinstated.
     """
-    only_sidekicks: Annotated[tuple[str, ...], Since(5)] = ()
+    only_sidekicks: tuple[str, ...] = ()
     """The names of the sidekicks to replace while the rest of each unit runs on; empty if whole units are replaced."""
 
     def made(self, create_index: int) -> bool:

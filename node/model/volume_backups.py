@@ -1,10 +1,9 @@
 """Rows of volume backups: an environment's restic repository, and its backup and restore tasks."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.row import Row
 from node.model.secret_purposes import repository_purpose
 from node.model.secrets import SealedSecret
@@ -29,15 +28,15 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret: SealedSecret | None = None
     """Its password and credentials, as JSON; None: the last host that could read them has left."""
     state: Literal["active", "removed"] = "active"
-    backup: Annotated[dict[str, str], Since(5)] = {}
+    backup: dict[str, str] = {}
     """The backup settings for all data of the environment (node.state.rules.backups)."""
-    backup_changed_at: Annotated[int, Since(5)] = 0
+    backup_changed_at: int = 0
     """When `backup` last changed.  A new schedule is not overdue for the time before."""
-    checked_at: Annotated[int, Since(5)] = 0
+    checked_at: int = 0
     """When the last `restic check` ended; 0 if there was none."""
-    check_failure: Annotated[str, Since(5)] = ""
+    check_failure: str = ""
     """Why that check failed; empty if it passed."""
-    passed_checks: Annotated[int, Since(5)] = 0
+    passed_checks: int = 0
     """How many checks have passed.  It selects the data that the next one reads, so a failed part is read again."""
 
     @property
@@ -75,7 +74,7 @@ class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
     environment_id: int
     host_id: int
-    operation: Annotated[Literal["backup", "restore", "check"], Since(5, ("check",))]
+    operation: Literal["backup", "restore", "check"]
     """What the host does.  A `check` verifies the repository, and has no volumes."""
     volumes: tuple[TaskVolume, ...]
     mode: BackupMode = "live"

@@ -30,7 +30,7 @@ from node.runtime.turns import BurstLimiter
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import MAX_JOIN_BYTES
-from protocol.messages import SINCE, Kind
+from protocol.messages import Kind
 from protocol.pki import environment_of, node_id_of
 from protocol.wire import ENVELOPE_BYTES, Frame, FrameReader, encode_frame
 
@@ -102,8 +102,6 @@ class LinkHooks:
     """Called when a connection to or from a node has ended."""
     environment_of: Callable[[NodeId], str | None] = lambda node: None
     """Returns the id of a host's environment in the form used in certificates (`1a5`), or None for an unknown node."""
-    feature_level: Callable[[NodeId], int] = lambda node: 1
-    """Returns the feature level that a node supports. Requests that need a higher level are not sent."""
     is_leaving: Callable[[], bool] = lambda: False
     """Whether this node leaves on request: then refusals by peers are not logged as errors."""
     why_given_up: Callable[[NodeId], str | None] = lambda node: None
@@ -198,8 +196,6 @@ class Link:
         if node == self._hooks.me and (handler := self._hooks.handler_of(kind)) is not None:
             caller = PeerCaller(node, "this node", self._hooks.environment_of(node))
             return _payload_of(*await self._run_handler(handler, caller, Frame(kind, 0, payload)))
-        if kind in SINCE and (level := SINCE[kind]) > self._hooks.feature_level(node):
-            raise RequestFailedError(f"this needs feature level {level}: upgrade the hosts of earlier releases")
         peer = self._peer(node)
         number, peer.next_number = peer.next_number, peer.next_number + 1
         done, replies = trio.Event(), list[Frame]()

@@ -11,7 +11,6 @@ from typing import Annotated
 
 import msgspec
 
-from node.model.features import Since
 from node.model.local_images import MAX_KNOWN_LAYERS, BuildOptions
 from node.ports import CopyMode, LogLine
 from node.runtime.logs import describe_error
@@ -51,14 +50,9 @@ class RunCommand(_Record, frozen=True, tag="exec"):
     stdin: bool = False
     output: bool = True
     """Whether to send the command's output back."""
-
-
-class RunCommandAs(RunCommand, frozen=True, tag="exec as"):
-    """Run a command with another user, working directory or further variables. Release 0.4 refuses this request."""
-
-    user: Annotated[str, Since(5)] = ""
-    working_dir: Annotated[str, Since(5)] = ""
-    environment: Annotated[dict[str, str], Since(5)] = {}
+    user: str = ""
+    working_dir: str = ""
+    environment: dict[str, str] = {}
 
 
 class Attach(_Record, frozen=True, tag="attach"):
@@ -94,7 +88,7 @@ class ReachPort(_Record, frozen=True, tag="port"):
 
 
 class ProbePort(ReachPort, frozen=True, tag="probe"):
-    """Connect to a port of a container, and end at once. Only releases send it, which need feature level 5."""
+    """Connect to a port of a container, and end at once."""
 
 
 class ReachOrchestrator(_Record, frozen=True, tag="orchestrator"):
@@ -123,34 +117,16 @@ class AddImage(_Record, frozen=True, tag="add image"):
 
     name: str
     build: BuildOptions | None = None
-
-    @property
-    def maker(self) -> int:
-        """The id of the stack whose key asks; 0 for other requesters."""
-        return (self.build and self.build.stack_id) or 0
-
-
-class LoadStackImage(AddImage, frozen=True, tag="load stack image"):
-    """Load an archive for the key of one stack. Release 0.5 refuses this request."""
-
-    stack_id: int = 0
-
-    @property
-    def maker(self) -> int:
-        return self.stack_id
+    maker: int = 0
+    """The id of the stack whose key asks; 0 for other requesters."""
 
 
 class SendImage(_Record, frozen=True, tag="send image"):
     """Ask the serving host to stream back the archive of a local image. The requester must share its environment."""
 
     reference: str
-
-
-class SendMissingLayers(SendImage, frozen=True, tag="send missing layers"):
-    """Ask for an image's archive without the layers that the requester has. Release 0.4 refuses this request."""
-
-    known_layers: Annotated[tuple[str, ...], msgspec.Meta(max_length=MAX_KNOWN_LAYERS), Since(5)] = ()
-    """The chain ids of the requester's layers."""
+    known_layers: Annotated[tuple[str, ...], msgspec.Meta(max_length=MAX_KNOWN_LAYERS)] = ()
+    """The chain ids of the requester's layers, which the archive leaves out."""
 
 
 class FetchImage(_Record, frozen=True, tag="fetch image"):
@@ -165,12 +141,9 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
     reference: str
 
 
-NewImage = AddImage | LoadStackImage
-ImageRequest = NewImage | SendImage | SendMissingLayers | FetchImage | RemoveImage
+ImageRequest = AddImage | SendImage | FetchImage | RemoveImage
 Reach = ReachDocker | ReachPort | ProbePort | ReachOrchestrator
-StreamRequest = (
-    ReadLog | RunCommand | RunCommandAs | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
-)
+StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
 
 
 class Lines(_Record, frozen=True, tag=1):

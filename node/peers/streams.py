@@ -46,7 +46,6 @@ from node.peers.stream_messages import (
     ReceiveVolumes,
     Resize,
     RunCommand,
-    RunCommandAs,
     SendImage,
     Stats,
     StreamRequest,
@@ -292,8 +291,7 @@ class Streams:
         if isinstance(request, CopyFiles):
             return self.engine.archive(external_id, request.path, request.mode)
         spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin, output=request.output)
-        if isinstance(request, RunCommandAs):
-            spec = replace(spec, user=request.user, working_dir=request.working_dir, environment=request.environment)
+        spec = replace(spec, user=request.user, working_dir=request.working_dir, environment=request.environment)
         return self.engine.exec(external_id, spec)
 
     async def _run_command(self, request: RunCommand | Attach | CopyFiles, stream: StreamEnd) -> Ended | None:

@@ -186,10 +186,10 @@ def _apply_each(txn: Txn, command: AnyCommand) -> list[Result]:
 def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     before = txn.mark()
     try:
-        protection = txn.influences.protection(txn.feature_level) if command.is_restricted else None
+        protection = txn.influences.protection() if command.is_restricted else None
         if protection is None and command.confinement is not None:
-            protection = txn.influences.protection_for(command.confinement, txn.feature_level)
-        servers = txn.influences.server_protection(txn.feature_level) if protection and txn.admits else None
+            protection = txn.influences.protection_for(command.confinement)
+        servers = txn.influences.server_protection() if protection and txn.admits else None
         done = HANDLERS[type(command)](txn, command)
         if (
             protection is not None
@@ -223,7 +223,7 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
 
     This is skipped if the leader or a host has made only routine writes: no rule here may be about those.
     """
-    check_bounds(command, txn.changed_since(before), txn.feature_level)
+    check_bounds(command, txn.changed_since(before))
     system_stacks.check_system_stack(txn, command, txn.changed_since(before))
     sync_selected_links(txn, txn.changed_since(before))
     if command.SUBMITTED_BY == "user" and (why := why_taken(txn.view(), txn.changed_since(before))):
@@ -235,7 +235,7 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection
             check_confined(txn.view(), protection, command.confinement, txn.changed_since(before))
         check_hides_no_domain(txn, txn.changed_since(before))
         domains.check_spares_wildcards(txn, command, protection, txn.changed_since(before))
-        for row in newly_confined(txn.changed_since(before), txn.feature_level):
+        for row in newly_confined(txn.changed_since(before)):
             txn.put(row)
     domains.settle_domains(txn, command, txn.changed_since(before))
     settle_vips(txn, txn.changed_since(before))

@@ -21,7 +21,6 @@ from node.state.protection import Protection, host_privileges_of, is_harmless, l
 from node.state.resources.volumes import is_folder, sources_of
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.tables.members import find_account
-from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.selectors import matches
 
 _ORDINARY_TYPES = (
@@ -109,10 +108,8 @@ def check_confined(
             message = needs_privileges(f"{field} {value[:60]!a}", confinement, _ALTERNATIVES.get(field, ""))
             raise RefusedError("Forbidden", message, field)
         if confinement.stack_id is not None and isinstance(new, Service):
-            if not confinement.ignores_names:
-                _check_own_data(state, state.stacks[confinement.stack_id], old, new)
             _check_own_traffic(state, protection, old, new)
-            _check_own_networks(state, confinement, selectors, old, new)
+            _check_own_networks(state, selectors, old, new)
 
 
 def _is_ordinary(old: Any, new: Any) -> bool:
@@ -124,7 +121,7 @@ def _is_ordinary(old: Any, new: Any) -> bool:
 def _find_privilege(state: State, row: object) -> tuple[str, str] | None:
     """Return an API field, with its value, by which `row` reaches into a host."""
     if isinstance(row, Service | Container):
-        return next(host_privileges_of(row, state.feature_level), None)
+        return next(host_privileges_of(row), None)
     if not isinstance(row, m.VolumeTask):
         return None
     if row.dead_host_id:
@@ -134,16 +131,6 @@ def _find_privilege(state: State, row: object) -> tuple[str, str] | None:
         if is_folder(each.name) or (ANONYMOUS_VOLUME.match(each.name) and not each.service_id):
             return "volumes", each.title
     return None
-
-
-def _check_own_data(state: State, stack: m.Stack, old: Service | None, new: Service) -> None:
-    """Refuse to give a service volumes or secrets of other stacks, other than those that it has already."""
-    added = data_of(new) - (data_of(old) if old else set())
-    secrets = secrets_by_name(state, stack.environment_id) if added else {}
-    for field, name in sorted(added):
-        if not _is_named_after(stack, name) and not (field == "secrets" and _belongs_to(stack, secrets.get(name))):
-            rule = f"a key for the stack {stack.name} adds only volumes and secrets called {stack.name}_…"
-            raise RefusedError("Forbidden", f"{rule}: ask a member to add {name[:60]!a}", field)
 
 
 def _check_own_traffic(state: State, protection: Protection, old: Service | None, new: Service) -> None:
@@ -164,26 +151,22 @@ def _foreign_selectors(state: State, confinement: Confinement) -> set[str]:
     }
 
 
-def _check_own_networks(
-    state: State, confinement: Confinement, selectors: set[str], old: Service | None, new: Service
-) -> None:
+def _check_own_networks(state: State, selectors: set[str], old: Service | None, new: Service) -> None:
     """Refuse to give a service a new way into the isolated stacks of others."""
-    before = _ways_out(state, confinement, selectors, old) if old else set()
-    if added := _ways_out(state, confinement, selectors, new) - before:
+    before = _ways_out(state, selectors, old) if old else set()
+    if added := _ways_out(state, selectors, new) - before:
         raise RefusedError("Forbidden", f"a key for one stack gives no service {min(added)}: ask a member")
 
 
-def _ways_out(state: State, confinement: Confinement, selectors: set[str], row: Service) -> set[str]:
+def _ways_out(state: State, selectors: set[str], row: Service) -> set[str]:
     """Describe each setting of a service that can make it a peer of another stack's containers."""
     own = state.stacks[row.stack_id]
-    shared = (each.shared_name for each in row.networks if each.shared_name and not confinement.ignores_names)
     targets = filter(None, (state.services.get(link.service_id) for link in row.links if not link.is_selected))
     # A balancer that serves an external service connects to its targets with the balancer's own access.
     outside = (*row.external.addresses, row.external.hostname) if row.external else ()
     return {
         *(f"the external target {each}" for each in outside if each),
         *(f"labels that match {each}" for each in selectors for one in launches_in(row) if matches(each, one.labels)),
-        *(f"the shared network {name}" for name in shared if not _is_named_after(own, name)),
         *(f"a link to {state.stacks[each.stack_id].name}/{each.name}" for each in targets if each.stack_id != own.id),
         *(f"the selector {each}" for each in (row.selector_link, row.selector_container) if each),
     }

@@ -3,15 +3,13 @@
 The *orchestrator* is an environment's Kubernetes or Swarm. A *control host* runs etcd or is a Swarm manager.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
-from node.state.rules.unrecorded_data import AWAIT_SEARCH
-from node.state.rules.untracked_data import UntrackedUse, find_unlisted_data, untracked_on_host
-from node.steps import Steps, finish
+from node.state.rules.trackable_data import untracked_data_of
 
 MAX_NAMED = 10
 """Maximum number of volumes named in a message, and of services and containers named for each volume."""
@@ -50,18 +48,15 @@ def is_only_control(state: State, host: Host) -> bool:
     return host.orchestrator is not None and host.orchestrator.is_control and not _other_controls(state, host)
 
 
-def describe_host_data(
-    state: State, host: Host, untracked: Iterable[UntrackedUse] = (), *, is_given_up: bool = False
-) -> list[str]:
+def describe_host_data(state: State, host: Host, *, is_given_up: bool = False) -> list[str]:
     """Describe the data that removing `host` would lose, one string for each volume or folder.
 
     If the host may have the only copy of its orchestrator's objects, an entry for those objects comes first. It says
-    how to save them, unless a recovery gives the host up (`is_given_up`). Next is what the host may have of the
-    cluster's `untracked` data, which leaves half of the MAX_NAMED places to its tracked data. Last is the data of
+    how to save them, unless a recovery gives the host up (`is_given_up`). Last is the data of
     Kubernetes pods, as the host has last reported it.
     """
-    others, room = untracked_on_host(state, untracked, host), MAX_NAMED // 2
-    found = others[:room] + describe_data(state, data_on_host(state, host.id)) + others[room:]
+    found = describe_data(state, data_on_host(state, host.id))
+    found += _untracked_data_on(state, host)
     found += host.orchestrator.pod_data if host.orchestrator else ()
     if not is_only_control(state, host):
         return found
@@ -71,18 +66,24 @@ def describe_host_data(
     return [f"all objects of {name}{advice}", *found]
 
 
+def _untracked_data_on(state: State, host: Host) -> Iterator[str]:
+    for row in state.containers.values():
+        if row.host_id == host.id and row.removed is None and (data := untracked_data_of(row, [row])):
+            yield f"{data.place} ({row.title})"
+
+
 def summarize_data(state: State, host_id: int) -> str:
-    """Return the tracked data that is lost with a host in one line; empty if there is none."""
+    """Return the data that is lost with a host in one line; empty if there is none."""
     return abbreviate(describe_host_data(state, state.hosts[host_id]), MAX_NAMED)
 
 
 def summarize_given_up(state: State, host_ids: Iterable[int]) -> dict[int, str]:
-    """Return one line for each host that a recovery gives up, with its tracked and untracked data; empty for none.
+    """Return one line with the data of each host that a recovery gives up; empty for none.
 
     This is slow for a large state.
     """
-    uses, hosts = finish(find_unlisted_data(state)), (state.hosts[each] for each in host_ids)
-    return {host.id: abbreviate(describe_host_data(state, host, uses, is_given_up=True), MAX_NAMED) for host in hosts}
+    hosts = (state.hosts[each] for each in host_ids)
+    return {host.id: abbreviate(describe_host_data(state, host, is_given_up=True), MAX_NAMED) for host in hosts}
 
 
 def check_safe_to_remove(state: State, host: Host) -> None:
@@ -91,22 +92,11 @@ def check_safe_to_remove(state: State, host: Host) -> None:
     The error's message names the data that would be lost.
     """
     if data := summarize_data(state, host.id):
-        safe = "keep the host, or move its data first (Volumes in docs/services.md)"
-        raise RefusedError("Conflict", f"only {host.name} has {data}: {safe}; to give it up, add loseData=true")
-    if why := why_needed(state, host):
-        raise RefusedError("Conflict", f"{why}; to go on all the same, add loseData=true")
-
-
-def check_no_untracked_data(state: State, host: Host) -> Steps[None]:
-    """Raise RefusedError if `host` may have untracked data. A consent covers its other data, so that is named too."""
-    uses = yield from find_unlisted_data(state)
-    if any(each.may_be_on(host) for each in uses):
-        data = abbreviate(describe_host_data(state, host, uses), MAX_NAMED)
-        safe = "see `node problems`"
-        if all(each.unrecorded for each in uses if each.may_be_on(host)):
-            safe = f"to find out, {AWAIT_SEARCH}"
-        message = f"only {host.name} has {data}: {safe}; to give up what has no backup, add loseData=true"
+        safe = "keep the host, or move its data first (`node host drain --with-data`)"
+        message = f"only {host.name} has {data}: {safe}; to give it up, add loseData=true"
         raise RefusedError("Conflict", message, "loseData")
+    if why := why_needed(state, host):
+        raise RefusedError("Conflict", f"{why}; to go on all the same, add loseData=true", "loseData")
 
 
 def why_needed(state: State, host: Host) -> str:
@@ -134,19 +124,14 @@ def _is_needed_by_etcd(state: State, host: Host) -> bool:
     return host.id in voters and 2 * others <= len(voters)
 
 
-def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> Steps[RemoveHost]:
+def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> RemoveHost:
     """Return the command that removes a host, on behalf of the user named `who`.
 
     Unless the user has consented with `lose_data`, raise RefusedError if data or the orchestrator's quorum would be
-    lost. Yields to let other tasks run.
+    lost.
     """
-    try:
-        if not lose_data:
-            yield from check_no_untracked_data(state, host)
-            check_safe_to_remove(state, host)
-    except RefusedError as error:
-        error.field = "loseData"  # Not in the check itself: replicas of all releases must store the same refusal.
-        raise
+    if not lose_data:
+        check_safe_to_remove(state, host)
     return RemoveHost(id=host.id, lose_data=lose_data, who=who)
 
 

@@ -75,8 +75,6 @@ GRAPH_TYPES: tuple[type[m.Row], ...] = tuple(_EDGE_FIELDS)
 """The types of the rows from which an `InfluenceGraph` is built."""
 _HOST: Asset = ("service", 0, "")
 """The root of the graph that has an edge to each privileged service and container, and to `_SOURCES`."""
-_HOST_AT_LEVEL_4: Asset = ("service", 0, "level 4")
-"""Stands in for `_HOST` below feature level 5, where more log options are privileges and `_SOURCES` is unprotected."""
 _SOURCES: Asset = ("endpoint", CLUSTER_WIDE, "")
 """Stands for the login providers and catalog sources, and has an edge to each of their endpoints."""
 _SERVERS: Asset = ("endpoint", CLUSTER_WIDE, "trusted servers")
@@ -100,17 +98,17 @@ def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
                 yield from launches_of(version.launch, version.sidekicks)
 
 
-def privileges_of(row: Service | Container, feature_level: int) -> Iterator[tuple[str, str]]:
+def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
     """Yield the fields that give a row privileges on its host or the keys of all domains, with their values."""
     if isinstance(row, Service) and is_built_in_balancer(row):
         yield "builtIn", "with the keys of all domains"
-    yield from host_privileges_of(row, feature_level)
+    yield from host_privileges_of(row)
 
 
-def host_privileges_of(row: Service | Container, feature_level: int) -> Iterator[tuple[str, str]]:
+def host_privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
     """Yield the fields that give a row privileges on its host, with their values."""
     for launch in launches_in(row):
-        yield from host_privileges(launch, feature_level)
+        yield from host_privileges(launch)
         if row.host_volume and row.host_volume in launch.named_volumes:
             yield "dataVolumes", row.host_volume
 
@@ -123,7 +121,7 @@ def trusted_volumes_of(row: Service | Container) -> set[str]:
     return names.intersection(row.trusted_volumes)
 
 
-def newly_confined(written: Iterable[tuple[Any, Any]], feature_level: int) -> list[Service | Container]:
+def newly_confined(written: Iterable[tuple[Any, Any]]) -> list[Service | Container]:
     """Return copies with `is_confined` set of the services and containers that got a new launch config.
 
     `written` has the (old, new) rows of a restricted or confined requester. The flag makes hosts refuse volumes that
@@ -131,8 +129,8 @@ def newly_confined(written: Iterable[tuple[Any, Any]], feature_level: int) -> li
     the requester has added are left out of `trusted_volumes`.
     """
 
-    def trusted(old: Service | Container | None) -> tuple[str, ...] | None:
-        return tuple(sorted(trusted_volumes_of(old) if old else ())) if feature_level >= 5 else None
+    def trusted(old: Service | Container | None) -> tuple[str, ...]:
+        return tuple(sorted(trusted_volumes_of(old) if old else ()))
 
     return [
         msgspec.structs.replace(new, is_confined=True, trusted_volumes=trusted(old))
@@ -202,20 +200,13 @@ def _read(row: Service | Container) -> Iterator[Asset]:
 
 def _edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     """Return pairs of which the second can influence the first."""
-    owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row, 4))
+    owner, shared, is_privileged = _owner(row), list(_shared(row)), any(privileges_of(row))
     is_copy = isinstance(row, Container) and row.service_id is not None  # Its service has the same labels.
     edges = set() if is_copy else {(each, owner) for each in (*_labels(row), *_served(row))}
     if not shared and not is_privileged and not edges:
         return edges  # A stand-alone container that nothing leads to.
     edges |= {(owner, each) for each in (*shared, *_read(row))} | {(each, owner) for each in shared}
-    return edges | {(root, owner) for root in _roots_of(row)} if is_privileged else edges
-
-
-def _roots_of(row: Service | Container) -> Iterator[Asset]:
-    """Yield the roots of the graph that have an edge to a row because of its privileges."""
-    for level, host in ((4, _HOST_AT_LEVEL_4), (5, _HOST)):
-        if any(privileges_of(row, level)):
-            yield host if any(host_privileges_of(row, level)) else _KEYS
+    return edges | {(_HOST if any(host_privileges_of(row)) else _KEYS, owner)} if is_privileged else edges
 
 
 def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
@@ -259,8 +250,8 @@ def _touched(state: State, row: object) -> Iterator[Asset]:
             if row.launch.is_balancer:
                 yield "balancer", _owner(row)[1], ""
             yield from (_owner(row), *_shared(row), *_labels(row), *_served(row))
-            # A command is checked before its routers with middlewares are granted, so `_served` lacks them.
-            asked = read_labels(row.launch, state.feature_level).domains if isinstance(row, Service) else ()
+            # A command is checked before its routers are granted.
+            asked = read_labels(row.launch).domains if isinstance(row, Service) else ()
             yield from (
                 ("endpoint", scope, each.name) for each in asked for scope in (row.environment_id, CLUSTER_WIDE)
             )
@@ -332,7 +323,7 @@ class Protection(msgspec.Struct, frozen=True):
         if reason == _SERVERS:
             return asset[0], f"{_title(state, asset)} can influence a git or DNS server that the cluster trusts"
         holder = state.containers[reason[1]] if reason[0] == "container" else state.services[reason[1]]
-        is_foreign = state.feature_level >= 5 and holder.environment_id != row.environment_id
+        is_foreign = holder.environment_id != row.environment_id
         subject = "a container of another environment" if is_foreign else _title(state, reason)
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
@@ -363,7 +354,7 @@ class Protection(msgspec.Struct, frozen=True):
             if isinstance(row, Service) and row.launch.is_balancer:
                 refusal = f"your role restricted makes no load balancers: use a domain, or {ASK}"
                 yield Objection("the rights of a load balancer, which can read private keys", refusal)
-            for field, value in privileges_of(row, state.feature_level) if isinstance(row, Service | Container) else ():
+            for field, value in privileges_of(row) if isinstance(row, Service | Container) else ():
                 detail = f"{field} {value[:60]!a} gives privileges on the host that your role restricted lacks"
                 yield Objection(f"{field} {value[:200]}", f"{detail}: {ASK}", field)
         yield from self._selector_objections(state, written)
@@ -465,8 +456,8 @@ class InfluenceGraph:
         """Asset → what can influence it → how many rows say so."""
         self._waiting: dict[tuple[type, int], tuple[Any, Any]] = {}
         """Written rows: as the edges have them, and as they are."""
-        self._found: dict[tuple[int, tuple[Asset, ...]], Protection] = {}
-        """The cached results of `_reachable_from`, by feature level and roots."""
+        self._found: dict[tuple[Asset, ...], Protection] = {}
+        """The cached results of `_reachable_from`, by roots."""
         for row in rows:
             self.replace(None, row)
         self._catch_up()
@@ -501,47 +492,47 @@ class InfluenceGraph:
         elif not targets:
             del self._edges[source]
         is_other = not (known and known + change)
-        if is_other and any(source in roots or source in found.reasons for (_, roots), found in self._found.items()):
+        if is_other and any(source in roots or source in found.reasons for roots, found in self._found.items()):
             self._found = {}
 
-    def protection(self, feature_level: int, *more_roots: Asset) -> Protection:
+    def protection(self, *more_roots: Asset) -> Protection:
         """Return the assets that can influence anything privileged, or get at the keys of a load balancer."""
-        return self.host_protection(feature_level, _KEYS, *more_roots)
+        return self.host_protection(_KEYS, *more_roots)
 
-    def server_protection(self, feature_level: int) -> Protection:
+    def server_protection(self) -> Protection:
         """Return the assets that can influence a git server or a DNS server that an administrator trusts."""
-        return self._reachable_from(feature_level, _ADMISSION)
+        return self._reachable_from(_ADMISSION)
 
-    def host_protection(self, feature_level: int, *more_roots: Asset) -> Protection:
+    def host_protection(self, *more_roots: Asset) -> Protection:
         """Return the assets that can influence anything with privileges on a host, or logins and templates."""
-        return self._reachable_from(feature_level, _HOST if feature_level >= 5 else _HOST_AT_LEVEL_4, *more_roots)
+        return self._reachable_from(_HOST, *more_roots)
 
-    def protection_for(self, confinement: m.Confinement, feature_level: int, *more_roots: Asset) -> Protection:
+    def protection_for(self, confinement: m.Confinement, *more_roots: Asset) -> Protection:
         """Return the assets that a confined requester may only read.  A key for one stack gets at no private keys."""
         protection = self.host_protection if confinement.stack_id is None else self.protection
-        return protection(feature_level, *more_roots)
+        return protection(*more_roots)
 
-    def _reachable_from(self, level: int, *roots: Asset) -> Protection:
+    def _reachable_from(self, *roots: Asset) -> Protection:
         """Return the assets to which paths lead from `roots`; computed in time proportional to their number."""
         self._catch_up()
-        if (level, roots) not in self._found:
-            first = sorted(each for root in roots for each in self._influencers(root, level, roots))
+        if roots not in self._found:
+            first = sorted(each for root in roots for each in self._influencers(root, roots))
             reasons = {each: each for each in first}
             for reason in list(reasons):
                 waiting = [reason]
                 while waiting:
-                    found = [each for each in self._influencers(waiting.pop(), level, roots) if each not in reasons]
+                    found = [each for each in self._influencers(waiting.pop(), roots) if each not in reasons]
                     reasons |= dict.fromkeys(found, reason)
                     waiting += found
-            self._found[level, roots] = Protection(reasons)
-        return self._found[level, roots]
+            self._found[roots] = Protection(reasons)
+        return self._found[roots]
 
-    def _influencers(self, asset: Asset, level: int, roots: tuple[Asset, ...]) -> Iterable[Asset]:
+    def _influencers(self, asset: Asset, roots: tuple[Asset, ...]) -> Iterable[Asset]:
         kind, environment_id, address = asset
-        if level < 5 or kind != "registry":
+        if kind != "registry":
             return self._edges.get(asset, ())
         # Any member can create a load balancer, so its image must not make rows of other environments read-only.
-        serves_hosts = _KEYS not in roots or asset in self.host_protection(level).reasons
+        serves_hosts = _KEYS not in roots or asset in self.host_protection().reasons
         is_local = not serves_hosts or address.partition(":")[0] in ("localhost", "127.0.0.1")
         scope = environment_id if is_local else CLUSTER_WIDE
         return (("endpoint", scope, each) for each in endpoints.endpoints_at(address))
@@ -556,11 +547,11 @@ class ProtectionCache:
 
     def protection_in(self, state: State) -> Protection:
         """Return the assets that are read-only for restricted members in `state`."""
-        return self._graph_of(state).protection(state.feature_level, _ADMISSION)
+        return self._graph_of(state).protection(_ADMISSION)
 
     def protection_for(self, confinement: m.Confinement, state: State) -> Protection:
         """Return the assets that are read-only for confined requesters in `state`."""
-        return self._graph_of(state).protection_for(confinement, state.feature_level, _ADMISSION)
+        return self._graph_of(state).protection_for(confinement, _ADMISSION)
 
     def _graph_of(self, state: State) -> InfluenceGraph:
         for kind in GRAPH_TYPES:

@@ -256,9 +256,9 @@ def check_indexes(indexes: Indexes, state: State) -> None:
     assert indexes.told(state.histories.values()) == sum(len(row.events) for row in state.histories.values())
     fresh, tables = indexes_of(state), (state.stacks.values(), state.services.values())
     assert contents(indexes.allocations(())) == contents(fresh.allocations(()))
-    kept, built, level = indexes.influences(()), fresh.influences(()), state.feature_level
-    assert kept.protection(level) == built.protection(level)
-    assert kept.host_protection(level) == built.host_protection(level)
+    kept, built = indexes.influences(()), fresh.influences(())
+    assert kept.protection() == built.protection()
+    assert kept.host_protection() == built.host_protection()
     assert vars(indexes.named((), ())) == vars(fresh.named(*tables))
     assert vars(indexes.domain_claims(tables[1])) == vars(fresh.domain_claims(()))
     named, again = (each.service_ports(tables[1]).by_environment for each in (indexes, fresh))

@@ -13,7 +13,6 @@ from node.consensus.quota_watch import QuotaWatch
 from node.model import Change, Done, Refused, RefusedError, State
 from node.ports import ConsensusView, FollowerView, MemberView, Unavailable
 from node.state.apply import apply
-from node.state.rules.unfinished_upgrade import with_safeguards
 from protocol.ids import Index, NodeId, Term
 
 ME = NodeId("1" * 32)
@@ -82,7 +81,7 @@ class FakeReplica:
         if self.leaderless_since is not None:
             raise Unavailable("no leader has answered; the hosts that are up are too few to elect one", 2.0)
         await trio.lowlevel.checkpoint()
-        return self.apply(with_safeguards(self._state, command))
+        return self.apply(command)
 
     def apply(self, command: AnyCommand) -> Done:
         """Have a command take effect, as planners and agents do."""

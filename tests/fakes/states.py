@@ -33,6 +33,7 @@ from node.model import (
 from node.plan.leader.pull_tasks import pulls_of_host
 from node.ports import ConsensusView
 from node.state import apply
+from node.state.resources.volume_copies import record_uses
 from node.state.tables.drains import with_effective_desired
 from protocol.ids import Index, NodeId, Term, new_node_id
 
@@ -182,3 +183,13 @@ def resolved(state: State, build: ImageBuild = LOADED) -> State:
                 told = (Observation(container_id=row.id, seen=seen),)
                 state = done(state, ReportContainers(node=state.hosts[row.host_id].node, observations=told))
     return state
+
+
+def with_unconfirmed(state: State, name: str, service_id: int, *host_ids: int) -> State:
+    """Give hosts a record of the volume or folder `name` that a migration could not confirm for a service."""
+    hosts = dict(state.hosts)
+    for host in (hosts[each] for each in host_ids):
+        users = host.unconfirmed_users | {name: (*host.unconfirmed_users.get(name, ()), service_id)}
+        marked = msgspec.structs.replace(host, unconfirmed_users=users)
+        hosts[host.id] = record_uses(state, marked, service_id, [name], {name}, is_everywhere=False)
+    return msgspec.structs.replace(state, hosts=hosts)

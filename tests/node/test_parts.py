@@ -98,7 +98,6 @@ from node.state.secrets import keys_of
 from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
 from node.store.files import CorruptFileError
-from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.pki import certificate_to_der
 from tests.fakes.balancers import EMPTY, balancing
@@ -125,7 +124,6 @@ from tests.node.api.audit.test_writer import entry, rows
 from tests.node.api.client import context_of, find_silent
 from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
-from tests.node.api.test_data_rules import stopped
 from tests.node.capabilities.alerts.alert_site import Lead, add_receiver, problem
 from tests.node.capabilities.clouds.test_machines import CloudSite
 from tests.node.capabilities.images import test_puller as test_image_puller
@@ -136,7 +134,6 @@ from tests.node.capabilities.orchestrators.test_part import READY, KeptHost
 from tests.node.capabilities.self_upgrade import test_upgrader
 from tests.node.capabilities.state_backups.test_part import BackingUp
 from tests.node.capabilities.state_backups.test_restore import after_restore
-from tests.node.capabilities.volumes import test_data_search as data_search
 from tests.node.consensus.test_quota_watch import crowded
 from tests.node.host import host_parts
 from tests.node.host.test_agent import SharedEngine, until
@@ -625,20 +622,6 @@ async def host_of_a_backup_learns_where_its_leader_is(folder: Path) -> None:
         await until(lambda: other.introduced == {me: ("192.0.2.1", 8090)})
 
 
-async def erased_record_is_found(folder: Path) -> None:
-    fault, site = Fault(), data_search.without_records(stopped(4), 3)
-    search = data_search.search_of(site)
-
-    class Direct:
-        async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-            fault.strike()
-            return await site.request(node, kind, payload, timeout=timeout)
-
-    search.inventory.link, fault.is_armed = Direct(), True
-    async with supervised("data search", search.run):
-        await until(lambda: data_search.records(site) == [3])
-
-
 async def api_certificate_is_shown(folder: Path) -> None:
     fault, leader = Fault(), certificates.Leader()
     signed = certificates.make(folder, leader)
@@ -959,7 +942,6 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "local images": local_images_are_looked_at,
     "volumes": volumes_are_measured,
     "volume mover": rest_of_a_move_is_deleted,
-    "data search": erased_record_is_found,
     "state backups": backup_is_made,
     "restored hosts": host_of_a_backup_learns_where_its_leader_is,
     "API certificate": api_certificate_is_shown,

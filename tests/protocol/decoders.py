@@ -178,7 +178,7 @@ def _stream_decoders() -> tuple[Decoder, ...]:
     openings = (
         streams.ReadLog(1, True, 100, 1.5),
         streams.RunCommand(1, ("sh", "-c", "ls"), tty=True, stdin=True),
-        streams.RunCommandAs(1, ("id",), user="nobody", working_dir="/", environment={"A": "b"}),
+        streams.RunCommand(1, ("id",), user="nobody", working_dir="/", environment={"A": "b"}),
         streams.ProbePort(1, 80),
         streams.ReadStats((1, 2), host=True),
     )

@@ -21,13 +21,10 @@ from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import MAX_REMEMBERED, data_on_host, without_volumes
+from node.state.resources.volumes import MAX_REMEMBERED, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
-from node.state.rules.unrecorded_data import UnrecordedData, find_unrecorded_data, plan_record
-from node.state.rules.untracked_data import find_untracked_data, untracked_on_host, why_data_holds_level
 from node.state.units import PRIMARY_LAUNCH_CONFIG
-from node.steps import finish
-from tests.fakes.states import done
+from tests.fakes.states import done, with_unconfirmed
 from tests.sim.cluster import run_seeded
 from tests.sim.services_world import AWAY, HOSTS, IMAGES, MEMORY, START_MS, TROUBLES, WRITTEN_AT_STOP, Machine, World
 from tests.sim.state_placement import APART
@@ -135,9 +132,9 @@ class ServicesStory:
         chosen[:0] = [self._upgrade_sidekick] * 2 if self.service.sidekicks and self.kind != "balanced" else []
         chosen += [self._rename] if self.kind in ("plain", "with a port") else []
         chosen += [self._release_without_host, self._exclude_data] if self.kind == "global" else []
-        chosen += [self._inherit_volume, self._remove_move_label] if self.kind in ("plain", "kept apart") else []
-        chosen += [self._track_older_database] if self.kind == "plain" else []
-        chosen += [self._write_late_at_level_4, self._keep_records_at_level_4] if self.kind == "with a port" else []
+        chosen += [self._remove_move_label] if self.kind in ("plain", "kept apart") else []
+        chosen += [self._track_migrated_database] if self.kind == "plain" else []
+        chosen += [self._resume_per_host] if self.kind == "with a port" else []
         for act in chosen:
             self._act, self.world.kills = act.__name__.strip("_"), self.rng.choice([0.0, 0.3, 1.0])
             self.world.note("==", self._act, "with leaders killed by", self.world.kills)
@@ -641,157 +638,37 @@ class ServicesStory:
         await self._rest()
         self._require_image(image)
 
-    async def _inherit_volume(self) -> None:
-        """A service from feature level 4 writes to the volume of a disposable sidekick, and keeps it at level 5."""
-        world, level = self.world, self.world.state.feature_level
-        self._begin(0, 1000, may_storm=False)
-        self._repair_images()
-        plain = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}")
-        files = Sidekick(name="files", launch=replace(plain, data_volumes=("/db",), labels={"corral.move": "always"}))
-        launch = replace(plain, data_volumes_from_launch_configs=("files",))
-        world.state = replace(world.state, feature_level=4)
-        self._ask(c.CreateService(uuid="db", stack_id=1, name="db", launch=launch, sidekicks=(files,), scale=1))
-        self._ask(c.ActivateService(id=(service := max(world.state.services))))
-
-        async def find_volume() -> tuple[Machine, Container, str]:
-            await self._wait(15)
-            await self._until(lambda: (service, 1) in self._serving(), "the older service does not run")
-            row = next(each for each in world.rows() if each.sidekick == "files" and each.desired == "running")
-            machine = world.machines[(row.host_id or 0) - 1]
-            return machine, row, machine.engine.mounts_of(row.seen.external_id or "")["/db"]
-
-        home, provider, volume = await find_volume()
-        home.engine.touch(provider.seen.external_id or "", "/db/row")
-        await self._wait(2)
-        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
-        world.afflict(home, "without power", seconds := self.rng.choice([2, 60]))
-        await self._wait(seconds)
-        self._by_hand(provider, "removed")
-        machine, _, later = await find_volume()
-        self._require((machine.id, later) == (home.id, volume), "a container runs without the data that it inherits")
-        self._ask(c.RemoveService(id=service))
-
-    async def _track_older_database(self) -> None:
-        """A database in a system folder waits for its host, and holds feature level 4 until its folder is tracked."""
-        world, level = self.world, self.world.state.feature_level
+    async def _track_migrated_database(self) -> None:
+        """A database in a system folder waits for its host, also while its folder is not tracked."""
+        world = self.world
         self._begin(0, 1000, may_storm=False)
         old = LaunchConfig(image_uuid=f"docker:{IMAGES[0]}", data_volumes=("/var:/v",), environment={"PGDATA": "/v/pg"})
-        world.state = replace(world.state, feature_level=4)
         self._ask(c.CreateService(uuid="pg", stack_id=1, name="pg", launch=old, scale=1, start_on_create=True))
         service = max(world.state.services)
-        await self._until(lambda: (service, 1) in self._serving(), "the older database does not run")
+        await self._until(lambda: (service, 1) in self._serving(), "the migrated database does not run")
         [home] = (row.host_id or 0 for row in world.rows() if row.service_id == service)
         world.afflict(world.machines[home - 1], "without power", 90)
         await self._wait(100)
         self._ask(c.SetHostState(id=home, state="inactive"))
         self._by_hand(next(row for row in world.rows() if row.service_id == service), "removed")
         await self._wait(20)
-        at_risk = untracked_on_host(world.state, finish(find_untracked_data(world.state)), world.state.hosts[home])
-        self._require("/var/pg" in str(at_risk), "its host could be removed unasked")
         self._ask(c.SetHostState(id=home, state="active"))
-        await self._until(lambda: (service, 1) in self._serving(), "the older database does not return")
+        await self._until(lambda: (service, 1) in self._serving(), "the migrated database does not return")
         self._require({row.host_id for row in world.rows() if row.service_id == service} == {home}, "it starts empty")
         self._ask(c.UpgradeService(id=service, launch=replace(old, data_volumes=("/var/pg:/v/pg",))))
         await self._until(lambda: world.state.services[service].state == "upgraded", "it is not upgraded")
-        self._require(bool(finish(why_data_holds_level(world.state))), "level 5 could roll back to untracked data")
         self._ask(c.FinishUpgrade(id=service))
-        await self._until(lambda: not finish(why_data_holds_level(world.state)), "the level cannot rise")
-        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
         self._require("/var/pg" in {each.name for each in data_on_host(world.state, home)}, "its data is not tracked")
         self._ask(c.RemoveService(id=service))
 
-    async def _write_late_at_level_4(self) -> None:
-        """A server that writes its first data when it stops keeps that through a drain or an upgrade at level 4."""
-        world, level = self.world, self.world.state.feature_level
+    async def _resume_per_host(self) -> None:
+        """A service with data per host waits for a choice among its unconfirmed copies, and keeps it."""
+        world = self.world
         self._begin(0, 1000, may_storm=False)
         self._repair_images()
-        world.state = replace(world.state, feature_level=4)
-        for way in ("drain", "other host", "start first"):
-            service = self._create_other(data_volumes=(WRITTEN_AT_STOP,), health_check=None)
-            await self._disturb_late_writer(service, way)
-            self._ask(c.RemoveService(id=service))
-        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
-
-    async def _disturb_late_writer(self, service: int, way: str) -> None:
-        world = self.world
-        self._ask(c.UpdateService(id=service, scale=1))
-        await self._until(lambda: (service, 1) in self._serving(), "the server does not start")
-        await self._wait(2)
-        (row,) = (row for row in world.rows() if row.service_id == service)
-        home, others = row.host_id or 0, tuple(each for each in world.state.hosts if each != row.host_id)
-        launch = replace(row.launch, valid_host_ids=others if way == "other host" else (home,))
-        upgrade = c.UpgradeService(id=service, launch=launch, start_first=way == "start first")
-        self._ask(c.DrainHost(id=home) if way == "drain" else upgrade)
-        for _ in range(20):
-            await self._wait(1)
-            uuids = {each.uuid for each in world.rows() if each.service_id == service}
-            running = [machine.id for machine, one in world.held() if one.uuid in uuids and one.status == "running"]
-            self._require(running in ([], [home]), "a replacement serves without its predecessor's last write")
-        self._ask(c.SetHostState(id=home, state="active"))
-
-    async def _keep_records_at_level_4(self) -> None:
-        """Neither a container that requests another host nor a full list makes level 4 forget a service's volume."""
-        world, level = self.world, self.world.state.feature_level
-        self._begin(0, 1000, may_storm=False)
-        service = self._create_other(data_volumes=("kept:/kept",), health_check=None)
-        self._ask(c.UpdateService(id=service, scale=1))
-        await self._until(lambda: (service, 1) in self._serving(), "the database does not start")
-        [home] = (row.host_id or 0 for row in world.rows() if row.service_id == service)
-        neighbour = self._create_other(data_volumes=("more:/more",), valid_host_ids=(home,), health_check=None)
-        self._ask(c.UpdateService(id=neighbour, scale=1))
-        self._ask(c.UpdateService(id=service, scale=0))
-        await self._until(lambda: (neighbour, 1) in self._serving(), "its neighbour does not start")
-        await self._wait(10)
-        # The database's record is the oldest of a full list.
-        records = (("kept", service), *((f"old{each}", service) for each in range(MAX_REMEMBERED - 1)))
-        hosts = world.state.hosts | {home: replace(world.state.hosts[home], volumes=records)}
-        world.state = replace(world.state, feature_level=4, hosts=hosts)
-        other = self.rng.choice([each for each in hosts if each != home])
-        visitor = self._create_other(data_volumes=("kept:/k",), requested_host_id=other, labels=PER_HOST)
-        self._ask(c.UpdateService(id=visitor, scale=1))
-        self._ask(c.UpdateService(id=neighbour, scale=0))
-        await self._wait(20)
-        self._require(("kept", service) in world.state.hosts[home].volumes, "the record of a volume is lost")
-        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
-        await self._until(lambda: (visitor, 1) in self._serving(), "the visitor waits for ever")
-        await self._until(lambda: (neighbour, 1) not in self._serving(), "the removal waits for ever")
-        self._ask(c.UpdateService(id=visitor, scale=0))
-        await self._until(lambda: ("kept", visitor) in world.state.hosts[other].volumes, "the visitor leaves no record")
-        await self._lose_record(service, home, other)
-        await self._resume_per_host(home, other)
-        await self._find_further_copies()
-        for each in (service, neighbour, visitor):
-            self._ask(c.RemoveService(id=each))
-
-    async def _lose_record(self, service: int, home: int, visited: int) -> None:
-        """A stopped service whose record Corral 0.4 has erased neither starts empty nor takes a visitor's copy."""
-        world, level = self.world, self.world.state.feature_level
-        hosts = world.state.hosts | {home: without_volumes(world.state.hosts[home], ["kept"])}
-        cluster = replace(world.state.cluster, awaits_data_search=False)
-        world.state = replace(world.state, feature_level=4, hosts=hosts, cluster=cluster)
-        self._ask(c.UpdateService(id=service, scale=1))
-
-        async def require_waiting() -> None:
-            await self._wait(10)
-            self._require(all(row.service_id != service for row in world.rows()), "it may start without its data")
-
-        await require_waiting()
-        self._ask(c.RaiseFeatureLevel(level=level, hosts=tuple(world.state.hosts)))
-        await require_waiting()
-        holders = [world.state.hosts[each] for each in (home, visited)]
-        for data in (each for each in finish(find_unrecorded_data(world.state)) if each.name == "kept"):
-            if command := plan_record(world.state, data, holders, {visited: {0}}):
-                self._ask(command)
-        self._ask(c.FinishDataSearch())
-        await require_waiting()  # Either copy may be its own.
-        self._require("kept" in {each.name for each in data_on_host(world.state, home)}, "its copy is not recorded")
-
-    async def _resume_per_host(self, other: int, chosen: int) -> None:
-        """A service with data per host waits for a choice among the copies that the search has found, and keeps it."""
-        world, host_ids = self.world, (other, chosen)
+        other, chosen = self.rng.sample(sorted(world.state.hosts), 2)
         service = self._create_other(data_volumes=("each:/each",), labels=PER_HOST, health_check=None)
-        self._ask(c.MarkUnconfirmedCopies(service_id=service, name="each", host_ids=host_ids))
-        self._ask(c.RecordFoundCopies(service_id=service, name="each", host_ids=host_ids))
+        world.state = with_unconfirmed(world.state, "each", service, other, chosen)
         self._ask(c.UpdateService(id=service, scale=1))
         await self._wait(10)
         self._require(all(row.service_id != service for row in world.rows()), "it may start on another's copy")
@@ -806,23 +683,6 @@ class ServicesStory:
             self._ask(c.UpdateService(id=service, scale=1))
             await self._until(lambda: (service, 1) in self._serving(), "it does not start on the chosen copy")
             self._require(all(row.host_id == chosen for row in world.rows() if row.service_id == service), "it moved")
-        self._ask(c.RemoveService(id=service))
-
-    async def _find_further_copies(self) -> None:
-        """A service with data per host returns to its known copy, whatever else the search has found."""
-        world = self.world
-        service = self._create_other(data_volumes=("known:/known",), labels=PER_HOST, health_check=None)
-        self._ask(c.UpdateService(id=service, scale=1))
-        await self._until(lambda: (service, 1) in self._serving(), "the replica does not start")
-        homes = frozenset(row.host_id or 0 for row in world.rows() if row.service_id == service)
-        self._ask(c.UpdateService(id=service, scale=0))
-        await self._until(lambda: all(row.service_id != service for row in world.rows()), "the replica stays")
-        data = UnrecordedData(world.state.services[service], "known", homes)
-        if command := plan_record(world.state, data, world.state.hosts.values(), {}):
-            self._ask(command)
-        self._ask(c.UpdateService(id=service, scale=1))
-        await self._until(lambda: (service, 1) in self._serving(), "the replica does not return")
-        self._require(all(row.host_id in homes for row in world.rows() if row.service_id == service), "it has moved")
         self._ask(c.RemoveService(id=service))
 
     async def _remove_move_label(self) -> None:

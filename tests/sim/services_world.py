@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from functools import cache
 from hashlib import sha256
 from random import Random
-from typing import cast
 
 from msgspec.structs import replace
 
@@ -24,7 +23,6 @@ from node.commands import (
 from node.engine.memory import MemoryEngine, first_digest
 from node.host.agent import execute_action
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
-from node.model.features import without_new_fields
 from node.model.sealing import copy_key, generate_key_pair
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import (
@@ -42,7 +40,6 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError
 from node.state import apply
 from node.state.plans import plan_number
-from node.state.rules.unfinished_upgrade import lacks_data_rules, with_safeguards
 from node.state.tables.health import ObserverRing, health_now, observing_hosts
 from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants
@@ -167,10 +164,7 @@ class World:
         self.trace.update(line.encode())
 
     def ask(self, command: SingleCommand) -> bool:
-        """Apply a command as the consensus driver would propose it; return whether it was taken."""
-        command = cast(SingleCommand, with_safeguards(self.state, command))
-        if isinstance(command, ReportContainers) and lacks_data_rules(self.state):
-            command = without_new_fields(command, self.state.feature_level)
+        """Apply a command; return whether it was taken."""
         applied = apply(self.state, command, at=self.now)
         self.state = applied.state
         if isinstance(applied.result, Done):

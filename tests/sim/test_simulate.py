@@ -17,12 +17,9 @@ import pytest
 import trio
 
 from node.commands import (
-    FinishDataSearch,
     ForgetVolume,
     InitCluster,
-    MarkUnconfirmedCopies,
     RaiseFeatureLevel,
-    RecordFoundCopies,
     RecordVolumeHomes,
     RemoveServiceLink,
     ReportHealth,
@@ -159,7 +156,6 @@ def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what(seed: int
 def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
     elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
-    elsewhere |= {MarkUnconfirmedCopies, RecordFoundCopies, FinishDataSearch}
     with effective_commands() as after_clock_change:  # In no random scene does the time of the log go back reliably.
         QuietStory(0, set_back_two_hours).run()
     here = COMMANDS - elsewhere - (after_clock_change & {RewindTimers})

@@ -117,7 +117,6 @@ def _volume_values(state: State, found: HostVolume) -> Values:
     group = {
         "consistencyGroup": found.consistency_group,
         "writers": sorted(found.precedences),
-        "untracked": list(found.untracked),
     }
     return {"volume": found.volume.title, "name": found.volume.name, **where, **group, "users": sorted(set(users))}
 
@@ -194,8 +193,8 @@ SNAPSHOT_LIST = Definition(
 )
 _VOLUMES = (
     "the volumes that can be backed up: `volume` (the name in snapshots), `name` (the name in Docker), `hostId`, "
-    "`host`, `isShared`, `users`, `writers` (containers), a `consistencyGroup` of volumes that are restored "
-    "together, and the writers' `untracked` data, which no backup includes"
+    "`host`, `isShared`, `users`, `writers` (containers), and a `consistencyGroup` of volumes that are restored "
+    "together"
 )
 BACKUP_VOLUME_LIST = Definition(
     id="backupVolumeList",

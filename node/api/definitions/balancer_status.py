@@ -20,8 +20,6 @@ from node.http.server.messages import Response
 from node.model import Host, Service
 
 _JSON = "application/json"
-VERDICTS_SINCE = 5
-"""The feature level from which all hosts report their verdicts."""
 
 
 def _counts(counts: Counts) -> Values:
@@ -60,10 +58,9 @@ async def _write(call: Call, row: Service) -> Response:
     values = {"type": "balancerStatus", "containers": len(running), "answered": status.containers}
     services = [{"serviceId": format_id("service", each.service_id), **_counts(each)} for each in status.services]
     values |= {**_counts(status), "targets": targets, "services": services}
-    if call.state.feature_level >= VERDICTS_SINCE:
-        judges = {each.host_id for each in running if keeps_running(each)}
-        listed = (host for host in hosts[:MAX_QUERIED_HOSTS] if host.id in judges or not host.up)
-        values |= {"index": index, "configs": [_config(host, status.verdicts) for host in listed]}
+    judges = {each.host_id for each in running if keeps_running(each)}
+    listed = (host for host in hosts[:MAX_QUERIED_HOSTS] if host.id in judges or not host.up)
+    values |= {"index": index, "configs": [_config(host, status.verdicts) for host in listed]}
     return Response(200, msgspec.json.encode(values), (("Content-Type", _JSON), ("Cache-Control", "no-store")))
 
 

@@ -83,7 +83,7 @@ def _values(call: Call, row: Container) -> Values:
         "healthState": None if condition == "unknown" else container_health(row),
         "hostId": format_id("host", row.host_id),
         "hostname": hostname_of(row),
-        "hostPrivileges": [f"{field} {text}" for field, text in privileges_of(row, call.state.feature_level)],
+        "hostPrivileges": [f"{field} {text}" for field, text in privileges_of(row)],
         "imageDigest": build.text if (build := build_in_use(row)) else None,
         "movesToHostId": format_id("host", row.moves_to),
         "labels": {**row.launch.labels, **render_labels(row, call.state)},

@@ -29,7 +29,6 @@ from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.usage import USAGE_FILE
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import awaited_host_report, drain_values, pods_left
-from node.api.derived.index import Index
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
@@ -39,12 +38,9 @@ from node.model.hosts import VOTE_LABEL
 from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
-from node.runtime.slices import in_slices
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import capacity_of, reserved_on
-from node.state.rules.untracked_data import UntrackedUse, find_unlisted_data
 from node.state.tables.clouds import machine_of_host
-from node.steps import Steps
 
 MAX_LISTED = 100
 """Most volumes and folders that a `hostData` response names."""
@@ -86,7 +82,7 @@ def _message(call: Call, row: Host) -> str | None:
         describe_tunnel(row),
         problem_text(call.members.get(row.node)),
         orchestrator_message,
-        awaited_host_report(call.state, row, call.now, call.members.get(row.node)) if row.drain else None,
+        awaited_host_report(call.state, row) if row.drain else None,
     )
     return "; ".join(each for each in problems if each) or None
 
@@ -96,7 +92,7 @@ def _drain(call: Call, row: Host) -> Values | None:
         return None
     pods = pods_left(call.state, row)
     values = drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
-    awaited = awaited_host_report(call.state, row, call.now, call.members.get(row.node))
+    awaited = awaited_host_report(call.state, row)
     is_waiting = awaited or drain_waits_for(call.state, row)
     return values | {"state": "draining"} if is_waiting else values
 
@@ -149,7 +145,7 @@ async def _checked_removal(call: Call, row: Host) -> RemoveHost:
     if call.state.cluster.is_paused and not row.is_placeholder:  # `resume` would no longer check that it is off.
         advice = f"first run `node backup resume`, with `--without {row.name}` if that host is off"
         raise ApiError("Conflict", f"no host is removed while the restored cluster is paused: {advice}")
-    removal = await in_slices(host_removal(call.state, row, lose_data=call.query.get("loseData") == "true"))
+    removal = host_removal(call.state, row, lose_data=call.query.get("loseData") == "true")
     if (machine := machine_of_host(call.state, row)) is None:
         return removal
     if call.caller.kind != "admin":
@@ -160,12 +156,8 @@ async def _checked_removal(call: Call, row: Host) -> RemoveHost:
     return replace(removal, machine=fate)
 
 
-def _untracked_uses(index: Index) -> Steps[list[UntrackedUse]]:
-    return find_unlisted_data(index.state)
-
-
 def _data_values(call: Call, row: Host) -> Values:
-    found = describe_host_data(call.state, row, call.index.found(_untracked_uses)) if row.removed is None else []
+    found = describe_host_data(call.state, row) if row.removed is None else []
     return {"count": len(found), "volumes": found[:MAX_LISTED], "isOnlyControl": is_only_control(call.state, row)}
 
 
@@ -247,12 +239,7 @@ HOST = Definition(
         ),
         Relationship("instances", "instance", _containers, many=True),
         Relationship("ipAddresses", "ipAddress", _addresses, many=True),
-        Relationship(
-            "localData",
-            "hostData",
-            lambda call, row: row,
-            prepare=lambda call, row: call.index.precompute(_untracked_uses),
-        ),
+        Relationship("localData", "hostData", lambda call, row: row),
         Relationship("physicalHost", "physicalHost", lambda call, row: physical_host_of(row)),
         Relationship("serviceEvents", "serviceEvent", no_rows, many=True),
         Relationship("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),

@@ -104,7 +104,7 @@ def issuer_of(call: Call, account_id: int | None = None) -> Issuer | None:
     other source than that account.
     """
     caller = call.caller
-    if call.state.feature_level < 5 or (caller.kind == "admin" and caller.account_id is None):
+    if caller.kind == "admin" and caller.account_id is None:
         return None
     if caller.session is not None and caller.account_id == account_id:
         return None
@@ -259,8 +259,7 @@ def _create_token(call: Call, data: Input) -> Creation:
 
 def _token_creator(call: Call) -> TokenCreator:
     caller = call.caller
-    # Hosts of release 0.4 refuse a token whose creator is an account's key.
-    if caller.account_id is not None and (caller.key_id is None or call.state.feature_level < 5):
+    if caller.account_id is not None and caller.key_id is None:
         return TokenCreator("account", caller.account_id)
     return TokenCreator() if caller.key_id is None else TokenCreator("key", caller.key_id)
 

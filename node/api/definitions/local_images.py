@@ -22,7 +22,7 @@ from node.capabilities.images.plan import find_image_users
 from node.http.server.errors import ApiError
 from node.model import Confinement, Container, Environment, Host, Service
 from node.model.local_images import COPY, MAX_NAME, PREFIX, BuildOptions, is_image_name
-from node.peers.stream_messages import AddImage, LoadStackImage, NewImage, RemoveImage
+from node.peers.stream_messages import AddImage, RemoveImage
 from node.ports import EngineError
 from node.runtime.slices import in_slices
 from node.state.protection import launches_in
@@ -150,8 +150,7 @@ def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> Soc
     confinement = call.confinement
     if confinement and (why := _why_name_reserved(call.index, confinement, row.environment_id, name)):
         raise ApiError("Forbidden", why, field="name")
-    stack_id = call.caller.stack_id
-    request = LoadStackImage(name, stack_id=stack_id) if stack_id and build is None else AddImage(name, build)
+    request = AddImage(name, build, maker=call.caller.stack_id or 0)
     claim = {"hostId": row.id, "request": msgspec.to_builtins(request)}
     return SocketAccess("imagesocket/", {IMAGE: claim}, longest="args", environment_id=row.environment_id)
 
@@ -179,7 +178,7 @@ def why_no_build(index: Index, claims: Mapping[str, Any], now_ms: int) -> str | 
     `claims` are the ticket's claims.  The holder's rights are looked up again, because they may have changed
     since the ticket was issued.
     """
-    state, request = index.state, msgspec.convert(claims[IMAGE]["request"], NewImage)
+    state, request = index.state, msgspec.convert(claims[IMAGE]["request"], AddImage)
     caller, environment_id = holder_of(state, claims, now_ms), claims[HOLDER]["environmentId"]
     if effective_role(caller, state, environment_id) not in ("owner", "member"):
         return "only owners and members build and push images"

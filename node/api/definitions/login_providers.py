@@ -23,7 +23,7 @@ from node.http.server.errors import ApiError
 from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
 from node.model.secret_purposes import provider_purpose
 from node.state.site_access import active_provider, draft_provider
-from node.state.tables.login_providers import MAX_IDENTITIES, check_local_administrator
+from node.state.tables.login_providers import MAX_IDENTITIES
 
 DRAFT = "draft"
 """The resource id that addresses a provider's draft settings, even while it also has active settings."""
@@ -134,8 +134,6 @@ async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access
 
 
 def _disable(call: Call, shown: ShownProvider, data: Input) -> AnyCommand:
-    """Disable the provider. The state checks for a local administrator only from feature level 5 on."""
-    check_local_administrator(call.state)
     return DisableProvider()
 
 

@@ -44,7 +44,7 @@ class ReleaseRow(NamedTuple):
 def can_release(call: Call, stack: Stack) -> bool:
     """Return whether a stack can be deployed by releases."""
     rows = call.index.services_of_stack.get(stack.id, ())
-    return supports_releases(call.state, sum(each.removed is None for each in rows))
+    return supports_releases(sum(each.removed is None for each in rows))
 
 
 def release_summary(release: Release) -> Values:

@@ -164,10 +164,10 @@ SECRET_MOUNT = Definition(
         "kind": define(
             "enum",
             CREATE,
-            options=("file", "folder", "seed", "project-file", "project-folder"),
+            options=("file", "folder", "project-file", "project-folder"),
             description=(
-                "how the secret is delivered: a `file` or `folder` is mounted read-only; a `seed` is unpacked at "
-                "`target` on the host if nothing is there.  For `folder` and `seed`, the secret is an archive.  "
+                "how the secret is delivered: a `file` or `folder` is mounted read-only.  "
+                "For a `folder`, the secret is an archive.  "
                 "A `project-file` or `project-folder` updates the named volume at `target`, or is a read-only copy "
                 "(docs/guides/deploying.md)"
             ),
@@ -193,7 +193,7 @@ SECRET_MOUNT = Definition(
             "string",
             CREATE | REQUIRED,
             max_length=MAX_TARGET,
-            description="the absolute path in the container; for a `seed`, on the host",
+            description="the absolute path in the container",
         ),
         "uid": define("int", CREATE, default=0, min=0, max=MAX_UID),
     },

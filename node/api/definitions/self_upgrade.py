@@ -18,8 +18,6 @@ from node.config import is_loopback
 from node.http.server.errors import ApiError
 from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
 from node.plan.leader.self_upgrade import has_trouble
-from node.runtime.slices import in_slices
-from node.state.rules.untracked_data import why_data_holds_level
 
 MAX_PART_CHARS = 768 * 1024
 """Most base64 characters in one uploaded part of the wheel."""
@@ -106,14 +104,8 @@ async def _upload(call: Call, row: Cluster, data: Input) -> Cluster:
     return row
 
 
-def _finish(call: Call, row: Cluster, data: Input) -> Deferred:
-    # The state cannot refuse this: after a rollback, the earlier release would replay the command and accept it.
-    async def command(access: object) -> FinishClusterUpgrade:
-        if why := await in_slices(why_data_holds_level(call.state)):
-            raise ApiError("Conflict", why)
-        return FinishClusterUpgrade()
-
-    return command
+def _finish(call: Call, row: Cluster, data: Input) -> FinishClusterUpgrade:
+    return FinishClusterUpgrade()
 
 
 def _upgrade(call: Call, row: Cluster, data: Input) -> Deferred:

@@ -134,9 +134,7 @@ def _values(call: Call, row: Service) -> Values:
         "environmentId": format_id("environment", row.stack_id),
         "imageDigests": digest_values(row.builds),
         "healthState": health_of(row, condition),
-        "hostPrivileges": list(
-            dict.fromkeys(f"{field} {text}" for field, text in privileges_of(row, call.state.feature_level))
-        ),
+        "hostPrivileges": list(dict.fromkeys(f"{field} {text}" for field, text in privileges_of(row))),
         "launchConfig": launch_config_values(row.launch, version) if row.launch != NO_LAUNCH else None,
         "launchVersion": row.launch_number,
         "metadata": row.metadata or None,

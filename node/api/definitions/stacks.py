@@ -138,7 +138,7 @@ def _create(call: Call, data: Input) -> Creation:
 
 
 def _is_isolated_by_default(call: Call, data: Input) -> bool:
-    is_from_catalog = (data.get("externalId") or "").startswith("catalog://") and call.state.feature_level >= 5
+    is_from_catalog = (data.get("externalId") or "").startswith("catalog://")
     return is_from_catalog or call.state.settings.get(ISOLATION_SETTING) == "true"
 
 

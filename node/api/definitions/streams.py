@@ -149,8 +149,6 @@ def _exec(call: Call, row: Container, data: Input) -> SocketAccess:
     }
     given = {"user": data.get("user"), "working_dir": data.get("workingDir"), "environment": data.get("environment")}
     if overrides := {name: value for name, value in given.items() if value}:
-        if call.state.feature_level < 5:
-            raise ApiError("Conflict", "a command can have a user, folder or variables after `node upgrade --finish`")
         claim[OVERRIDES] = overrides
     return SocketAccess("exec/", {**claims_of(call, row), EXEC: claim})
 

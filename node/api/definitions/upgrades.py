@@ -115,7 +115,7 @@ def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | U
         id=row.id,
         launch=primary or row.launch,
         sidekicks=changed,
-        keeps_primary=primary is None and call.state.feature_level >= 5,
+        keeps_primary=primary is None,
         builds=_kept_builds(row, strategy.get("digestsOfVersion"), sent),
         batch_size=strategy.get("batchSize") or 1,
         interval_ms=strategy.get("intervalMillis") or 2000,

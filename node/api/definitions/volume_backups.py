@@ -20,7 +20,7 @@ from node.lists import abbreviate
 from node.model import BackupMode, Container, State, TaskVolume, VolumeTask
 from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
-from node.state.host_removal import MAX_NAMED, check_no_untracked_data
+from node.state.host_removal import MAX_NAMED
 from node.state.rules.backups import MAX_COMMAND, BackupSchedule, container_settings, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import MAX_TASK_VOLUMES
@@ -109,12 +109,10 @@ async def _check_whole_groups(volumes: Sequence[HostVolume], titles: Collection[
     """Raise ApiError if a restore of `titles` would leave out any data of their consistency groups or writers."""
     ties = {each.volume.title: {each.consistency_group, *each.precedences} async for each in with_checkpoints(volumes)}
     restored = {each for title in titles for each in ties.get(title, ())}
-    untracked = sorted({place for each in volumes if each.volume.title in titles for place in each.untracked})
     others = [title for title, own in ties.items() if title not in titles and not restored.isdisjoint(own)]
-    if left := abbreviate(untracked + others, MAX_NAMED):
+    if left := abbreviate(others, MAX_NAMED):
         danger = f"the same containers write to {left}, and volumes of different times corrupt a database"
-        advice = "see `node problems`" if untracked else "restore them together"
-        raise ApiError("Conflict", f"{danger}: {advice}, or confirm this", field="isPartial")
+        raise ApiError("Conflict", f"{danger}: restore them together, or confirm this", field="isPartial")
 
 
 async def _check_own_snapshots(call: Call, command: CreateVolumeTask) -> None:
@@ -152,9 +150,6 @@ def _create(call: Call, data: Input) -> Creation:
             dead_host_id=data.get("deadHostId") or 0,
             lose_data=bool(data.get("loseData")),
         )
-        dead = call.state.hosts.get(command.dead_host_id)
-        if dead and dead.environment_id == environment_id and not command.lose_data:
-            await in_slices(check_no_untracked_data(call.state, dead))
         if command.operation == "restore" and call.confinement is not None:
             await _check_own_snapshots(call, command)
         return await _with_consistency(call.state, command, known, data) if command.operation == "backup" else command

@@ -172,8 +172,8 @@ def label_warnings(call: Call, row: Service) -> list[str]:
     if why := why_unreachable(row):
         return [f"Traefik's labels are not published: {why}"]
     refused = "is not published: another stack has it, or there are too many domains or users; see `node domain ls`"
-    # Labels that were read below feature level 5 are not read again until the service changes.
+    # A migrated service's labels are not read again until it changes.
     unread = {each.name for each in asked.domains if each not in row.label_domains} - {*row.refused_names}
-    later = "is not published: for its middlewares, upgrade the service after `node upgrade --finish`"
+    later = "is not published: for its middlewares, upgrade the service"
     waiting = [f"{name} {later}" for name in sorted(unread) if row.kind == "service"]
     return [*asked.warnings, *(f"{name} {refused}" for name in row.refused_names), *waiting]

@@ -6,12 +6,9 @@ from typing import Any, Literal
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, Host, LeftPod, State
 from node.plan.engine_health import is_engine_responsive
-from node.plan.host.problems import READ_ONLY
 from node.plan.leader.placement.staying import AwaitedJobs, why_awaits_upgrade, why_unit_stays
-from node.ports import MemberView
 from node.state.jobs import has_ended
 from node.state.rules.affinity import is_global
-from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM, lacks_data_rules
 from node.state.service_states import STEADY_STATES
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
@@ -23,8 +20,6 @@ and the container no longer runs.
 """
 ContainersByService = Mapping[int, Sequence[Container]]
 """The containers of each service, on all hosts, by service id."""
-LEFTOVER_GRACE_MS = 60_000
-"""How long a drain lasts at least after the host's return or deactivation, so that it can raise LEFTOVER_ALARM."""
 
 
 def drain_values(
@@ -60,27 +55,12 @@ def drain_values(
     return {"containers": found, "deadline": drain.until, "state": "draining" if is_busy else "drained"}
 
 
-def awaited_host_report(state: State, host: Host, now: int, member: MemberView | None = None) -> str | None:
-    """Return why a host may still run workloads that the state does not list, so that its drain is not done.
-
-    `now` is in epoch milliseconds, and `member` is what gossip knows about the host.
-    """
-    if host.up and lacks_data_rules(state) and 0 <= now - (host.since or 0) < LEFTOVER_GRACE_MS:
-        return "before `node upgrade --finish`, a drain gives it a minute to report any containers that were replaced"
-    if host.up and lacks_data_rules(state) and _cannot_report(state, host, member):
-        return "it cannot report whether it still runs containers that were replaced: see `node problems`"
-    has_leftovers = host.may_run_leftovers or any(each.text == LEFTOVER_ALARM for each in host.alarms)
-    if host.up and has_leftovers and is_engine_responsive(host):
-        return LEFTOVER_ALARM
+def awaited_host_report(state: State, host: Host) -> str | None:
+    """Return why a host may still run workloads that the state does not list, so that its drain is not done."""
+    if host.up and host.may_run_leftovers and is_engine_responsive(host):
+        return "it stops containers that were replaced while it was down; if this lasts, see `docker ps` there"
     is_starting = host.up and host.orchestrator is not None and host.orchestrator.phase == "starting"
     return "its orchestrator is starting" if is_starting else None
-
-
-def _cannot_report(state: State, host: Host, member: MemberView | None) -> bool:
-    """Whether a host that is up is read-only, or another one cannot connect to it, so that it may miss the log."""
-    alarms = (alarm for other in state.hosts.values() if other.up for alarm in other.alarms)
-    is_cut_off = any(each.kind == "unreachable" and each.about == host.id for each in alarms)
-    return is_cut_off or (member is not None and member.problem in READ_ONLY)
 
 
 def pods_left(state: State, host: Host) -> Sequence[LeftPod]:

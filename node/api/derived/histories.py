@@ -95,7 +95,7 @@ def describe(row: HistoryEventRow, state: State) -> str:
     if event.what == "exit" and detail == "code None":  # As the state stores an exit without a code.
         text, detail = f"{text} without a result", ""
     elif event.what == "exit":
-        # In events that were stored at feature level 3, the reason begins with the same words.
+        # In migrated events, the reason may begin with the same words.
         text, detail, why = f"{text} with {detail}", "", why.removeprefix(f"exited with {detail}").removeprefix(": ")
     return ": ".join(filter(None, (text, detail, why)))
 

@@ -15,7 +15,6 @@ from node.api.derived.rows import Volume
 from node.model import Container, Service
 from node.state.launch_history import earlier_launches
 from node.state.resources.volumes import local_volumes, sources_of
-from node.state.rules.disposable_providers import earlier_copies
 from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
@@ -34,7 +33,6 @@ def prepare_users(index: Index) -> Iterator[None]:
     """Compute what `users_of` and `copy_status` need, with pauses, and cache it in `index`."""
     yield from index.precompute(users_by_name)
     yield from index.precompute(homes_by_name)
-    yield from index.precompute(_unneeded_earlier_copies)
 
 
 def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
@@ -60,21 +58,8 @@ def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated
     sent = {each.uuid for each in host.volume_moves}
     if any(volume.engine_name in hold.volumes for hold in host.holds if hold.owner not in sent):
         return "incomplete"
-    if (host.id, volume.name) in index.found(_unneeded_earlier_copies):
-        return "outdated"
     homes = index.found(homes_by_name).get((volume.environment_id, volume.engine_name or ""))
     return "outdated" if volume.engine_name in host.outdated_volumes or (homes and host.id not in homes) else None
-
-
-def _unneeded_earlier_copies(index: Index) -> Generator[None, None, set[tuple[int, str]]]:
-    """Return (host id, name) of the `earlier_copies` that no other service needs; removing one lets the level rise."""
-    found = set[tuple[int, str]]()
-    for service, host, name, is_replaced in earlier_copies(index.state):
-        users = index.found(users_by_name).get((host.environment_id, name), ())
-        if is_replaced and all(each.row is service for each in users):
-            found.add((host.id, name))
-        yield
-    return found
 
 
 def homes_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], set[int]]]:

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Literal
 
 from node.api.compose_projects import IGNORE_COMPOSE, REQUIRE_ALL_HOSTS
-from node.api.data_rules import LOSE_DATA
 from node.api.definitions import BY_ID, DEFINITIONS, listed_types
 from node.api.definitions.definition import Action, Definition, Field
 from node.api.definitions.stack_plans import DRY_RUN, IF_PLAN, STACK_PLAN
@@ -115,14 +114,11 @@ _HOST_REMOVAL = (
     _parameter("loseData", "query", _TRUE, "Remove the host even if data or an orchestrator's majority is lost."),
     _parameter("machine", "query", {"type": "string", "enum": ["destroy", "keep"]}, "Required for a cloud machine."),
 )
-_OWNER_REMOVAL = (_parameter(LOSE_DATA, "query", _TRUE, "Go on even if the cluster forgets untracked data."),)
 _PERIOD = (_parameter("period", "query", {"type": "string", "enum": ["hour", "day"]}, "How far to look back."),)
 _OWN_PARAMETERS = {
     **dict.fromkeys(("createEnvironment", "upgradeEnvironment"), (*_PLAN, *_COMPOSE)),
     "createService": _COMPOSE,
     **dict.fromkeys(("deleteHost", "removeHost"), _HOST_REMOVAL),
-    **{f"delete{each}": _OWNER_REMOVAL for each in ("Container", "Environment", "Service")},
-    **{f"remove{each}": _OWNER_REMOVAL for each in ("Container", "Environment", "Service")},
     **{f"getUsageOf{each}": _PERIOD for each in ("Host", "Container", "Service", "LoadBalancerService")},
     "listForecasts": (
         _parameter("lose", "query", _STRING, "Forecast the loss of these hosts; ids, separated by commas."),

@@ -44,6 +44,7 @@ from node.model import Container, State
 from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
+    AddImage,
     Attach,
     CopyFiles,
     Ended,
@@ -51,14 +52,12 @@ from node.peers.stream_messages import (
     Input,
     InputEnd,
     Lines,
-    NewImage,
     ReachDocker,
     ReachPort,
     ReadLog,
     ReadStats,
     Resize,
     RunCommand,
-    RunCommandAs,
     Stats,
     StreamRequest,
 )
@@ -192,7 +191,7 @@ class _StreamHandlers:
             output=wanted["AttachStdout"],
         )
         if OVERRIDES in wanted:
-            request = RunCommandAs(**msgspec.structs.asdict(request), **wanted[OVERRIDES])
+            request = msgspec.structs.replace(request, **wanted[OVERRIDES])
 
         async def pump(socket: Socket, stream: StreamEnd) -> Ended | None:
             if request.tty and not has_control:
@@ -232,7 +231,7 @@ class _StreamHandlers:
                 await socket.send_text(f":error {ended.error}")
             return ended
 
-        await self._bridge(socket, claim["hostId"], msgspec.convert(claim["request"], NewImage), pump, reads=False)
+        await self._bridge(socket, claim["hostId"], msgspec.convert(claim["request"], AddImage), pump, reads=False)
 
     async def stats(self, call: Call, socket: Socket, params: Params) -> None:
         claim = (call.ticket or {})[STATS]

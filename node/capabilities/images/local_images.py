@@ -40,7 +40,6 @@ from node.peers.stream_messages import (
     InputEnd,
     RemoveImage,
     SendImage,
-    SendMissingLayers,
     StreamRequest,
 )
 from node.peers.streams import StreamFailed
@@ -266,7 +265,7 @@ class LocalImages:
         """Load the layers of an image that this host lacks; if that fails, load the whole archive."""
         try:
             if layers := await self.store.find_layers(image.name):
-                request = SendMissingLayers(name_there, layers)
+                request = SendImage(name_there, layers)
                 await self._exchange(source, request, partial(self._load_copy, image, is_partial=True))
                 return
         except EngineError as error:
@@ -305,8 +304,7 @@ class LocalImages:
         elif isinstance(request, SendImage):
             name = request.reference
             image_id = name if ImageBuild(id=name).is_valid else (await self._find(name)).id
-            known_layers = request.known_layers if isinstance(request, SendMissingLayers) else ()
-            await self.store.save(image_id, lambda data: stream.send(Input(data)), known_layers)
+            await self.store.save(image_id, lambda data: stream.send(Input(data)), request.known_layers)
         else:
             await self._remove(await self._find(request.reference))
         return Ended(0)

@@ -1,7 +1,7 @@
 """Plans a stack's redeploy: pull its image tags again, then upgrade the services whose images have changed.
 
-Pure. The upgrades are one release. Below feature level 5, and in a stack that is too large for releases, services are
-upgraded one by one instead, and each upgrade stays unconfirmed until a later redeploy finds a newer image.
+Pure. The upgrades are one release. In a stack that is too large for releases, services are upgraded one by one
+instead, and each upgrade stays unconfirmed until a later redeploy finds a newer image.
 """
 
 from collections.abc import Iterator, Sequence
@@ -88,7 +88,7 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
             pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
             return RedeployMove(row, replace(pull, spares_host_login=spares_host_login(state, row)))
-    if not supports_releases(state, len(services)):
+    if not supports_releases(len(services)):
         return next(filter(None, (_plan_service(row, redeploy, left, pulls) for row in left)), None)
     moves = [_plan_service(row, redeploy, (), pulls) for row in left]
     return _as_release(stack, name, moves)

@@ -45,7 +45,7 @@ from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data, without_relative_paths, write_same_data
 from node.state.rules.move_label_removal import data_in_use
-from node.state.rules.untracked_data import untracked_in
+from node.state.rules.trackable_data import untracked_in
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name

@@ -322,7 +322,7 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
         why = f"it is from {clean(own)}, which no source has now" if own else "it was not launched from one"
         raise CliError(f"stack {name} has no template", why, "see `node catalog sources`")
     current = [{"id": own, "version": row["version"]}] if row["version"] and (may_stay or wanted) else []
-    major = row.get("majorUpgrades", [])  # Nodes of release 0.4.0 do not send it.
+    major = row["majorUpgrades"]
     versions = [*current, *row["upgrades"], *(major if wanted else ())]
     if major and not versions:
         raise CliError(

@@ -423,7 +423,7 @@ def rm(session: ApiSession, services: tuple[str, ...], force: bool) -> None:
     warn_of_anonymous_volumes(session, map(deployment.stack.require, names))
     question = f"Remove {', '.join(names)} of stack {deployment.stack.name}{session.where}? Volumes stay."
     session.confirm(question, yes=force or not names or (bool(services) and not sys.stdin.isatty()))
-    deployment.remove(names, yes=force)
+    deployment.remove(names)
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)
     _finish(deployment, names)
 

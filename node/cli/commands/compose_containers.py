@@ -124,7 +124,7 @@ def _remove(deployment: Deployment, names: Sequence[str], *, with_volumes: bool,
         session.confirm("The next `up` starts without that data, unlike after `stop`. Go on?", yes=yes)
     host = max((each.launch.labels.get(ON_LABEL, "") for each in stack.configs()), default="")
     deployment.stop([name for name in existing if "deactivate" in stack.require(name)["actions"]])
-    deployment.remove(existing, yes=yes)
+    deployment.remove(existing)
     drop_unused_copies(deployment.project, stack, deployment.report)
     if host and not stack.services:
         deployment.report.warn(clean(f"The stack is no longer kept on host {host}: give the next `up` --on {host}"))

@@ -7,7 +7,7 @@ import click
 
 from node.cli.commands.services import health_column, image_of
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, delete_owner, yes_option
+from node.cli.confirming import confirm, yes_option
 from node.cli.crashes import runs_once
 from node.cli.errors import CliError, with_program_name
 from node.cli.finding import check_role
@@ -264,7 +264,7 @@ def rm(session: ApiSession, containers: tuple[str, ...], yes: bool) -> None:
     )
     services = {each.id: _service_of(session, each) for each in found}
     for each in found:
-        delete_owner(session, session.path("container", each.id), yes=yes)
+        session.client.delete(session.path("container", each.id))
     wait_for(session, [Goal("container", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")

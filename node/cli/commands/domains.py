@@ -9,7 +9,6 @@ import click
 from node.cli.balancer_reloads import wait_for_domains
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.finding import require_domain_options
 from node.cli.lazy import CliGroup
 from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, clean, message_of
@@ -68,8 +67,6 @@ def _read_options(session: ApiSession, user: str | None, password_stdin: bool, *
         if not user or ":" in user:
             raise click.UsageError("--user takes a name; the password comes from a prompt or --password-stdin")
         changes["newUser"] = f"{user}:{read_password('Password', from_stdin=password_stdin, is_new=True)}"
-    if changes:
-        require_domain_options(session)
     return changes
 
 

@@ -69,11 +69,7 @@ def run_in_container(
     check_role(session, "container", found, "execute")
     require_action(found, "execute", f"nothing can run in {name}")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
-    if given := {key: value for key, value in fields.items() if value}:
-        # An earlier release would ignore them, and run the command as another user or in another folder.
-        if given.keys() - session.client.get(f"{session.scope}/schemas/containerexec")["resourceFields"].keys():
-            raise CliError("the cluster is too old for --user, --workdir and --env", try_="use `node compose run`")
-        body |= given
+    body |= {key: value for key, value in fields.items() if value}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:
         with exit_on_signals():

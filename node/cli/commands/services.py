@@ -13,7 +13,7 @@ from node.cli.commands.job_runs import note_next_run, run, runs, schedule_fields
 from node.cli.commands.service_links import link, unlink
 from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
-from node.cli.confirming import confirm, count, delete_owner, warn_of_anonymous_volumes, yes_option
+from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
 from node.cli.finding import check_role
 from node.cli.inputs import check_name, health_options, launch_config, launch_options, read_health_check, read_pairs
@@ -506,7 +506,7 @@ def remove_services(session: ApiSession, found: Sequence[NamedRow], names: Seque
     warn_of_anonymous_volumes(session, (each.row for each in found))
     confirm(session, "removes", "service", found, names, yes=yes, note="Volumes stay.", detail=_size_of)
     for each in found:
-        delete_owner(session, session.path("service", each.id), yes=yes)
+        session.client.delete(session.path("service", each.id))
     wait_for(session, [_goal(each, is_removal=True) for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")

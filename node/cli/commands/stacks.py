@@ -11,9 +11,8 @@ from node.cli.commands.releases import releases, rollback
 from node.cli.commands.upgrades import STACK_COMMANDS
 from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, count, delete_owner, warn_of_anonymous_volumes, yes_option
+from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
-from node.cli.finding import check_isolated
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
 from node.cli.names import MAX_LISTED, REMOVED_STATES, NamedRow
@@ -106,7 +105,6 @@ def create(session: ApiSession, /, name: str, description: str | None, isolated:
         raise click.UsageError("these options describe a repository: name it with --git")
     body = {"name": check_name(name, "stack")} | ({"description": description} if description else {})
     made = session.client.post(session.path("stack"), body | ({} if isolated is None else {"isolated": isolated}))
-    check_isolated(made, isolated)
     if source:
         try:
             source = add_source(session, made, source)
@@ -136,7 +134,6 @@ def update(session: ApiSession, stack: str, description: str | None, isolated: b
     if not body:
         raise click.UsageError("nothing to change: give --isolated, --no-isolated or --description")
     row = session.client.put(session.path("stack", session.find("stack", stack).id), body)
-    check_isolated(row, isolated)
     session.printer.one(row, f"updated {row['name']}")
 
 
@@ -212,7 +209,7 @@ def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
     warn_of_anonymous_volumes(session, (row for each in found for row in each.row.get("services") or ()))
     confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)
     for each in found:
-        delete_owner(session, session.path("stack", each.id), yes=yes)
+        session.client.delete(session.path("stack", each.id))
     wait_for(session, [Goal("stack", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
         session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")

@@ -47,7 +47,7 @@ def command() -> None:
 def _cluster(session: ApiSession) -> Json:
     cluster = session.client.get(CLUSTER)
     if cluster.get("backups") is None:
-        raise CliError("backups are for administrators, and need release 0.4", None, "run this as root on a host")
+        raise CliError("backups are for administrators", None, "run this as root on a host")
     return cluster
 
 

@@ -86,27 +86,12 @@ def _plain_http(address: str, cluster: Json) -> str:
     return f"from anywhere{clear if sends_keys_in_clear(address, 'anywhere') else ''}"
 
 
-def _features(cluster: Json) -> str:
-    """Describe the format of the cluster, and the hosts whose releases write another."""
-    level, hosts = cluster["featureLevel"], [each for each in cluster.get("members") or [] if each.get("hostId")]
-    if unable := [each for each in hosts if (each.get("featureLevel") or level) < level]:
-        return f"level {level}; these are read-only until they are upgraded: {_releases(unable)}"
-    behind = [each for each in hosts if (each.get("featureLevel") or 0) <= level]
-    if len(behind) in (0, len(hosts)):
-        return f"level {level}, {'that of all hosts' if behind or not hosts else 'about to rise'}"
-    return f"level {level}; changes pause until these are upgraded: {_releases(behind)}"
-
-
 def _last_backup(backups: list[Json]) -> str:
     last = next((each for each in reversed(backups) if not each.get("problem")), None)
     if last is None:
         return "none that is complete: see `node backup --help`"
     where = f"to {last['place']} by {last['hostName']}" if last.get("place") else f"downloaded from {last['hostName']}"
     return f"{render_moment(last['createdTS'] / 1000, time.time())}, {where}"
-
-
-def _releases(hosts: list[Json]) -> str:
-    return ", ".join(f"{each['hostName']} ({each.get('version') or 'not heard of'})" for each in hosts)
 
 
 def _render_problems(cluster: Json, *, colour: bool) -> list[str]:
@@ -150,7 +135,6 @@ def render_status(
         "Access": "open to everybody" if cluster.get("accessControl") == "open" else "needs a key or a login",
         "Plain HTTP": _plain_http(str(own.get("address")), cluster),
         "CA": str(cluster.get("caDigest")),
-        "Features": _features(cluster),
         "May fail": _may_fail(cluster),
         **({} if cluster.get("backups") is None else {"Backup": _last_backup(cluster["backups"])}),
     }

@@ -17,7 +17,7 @@ from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, age_column, clean, message_of, render_moment
-from node.cli.session import CLUSTER, ApiSession, pass_session
+from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import wait_for_services
 from node.model.volume_backups import LIVE_WARNING
 
@@ -85,10 +85,9 @@ def mixed_backups_warning(known: Sequence[Json], chosen: Mapping[str, Json]) -> 
     """
     related = defaultdict[str, list[str]](list)
     for each in known:
-        for key in filter(None, (each.get("consistencyGroup"), *each.get("writers", ()))):  # Corral 0.4 has neither.
+        for key in filter(None, (each["consistencyGroup"], *each["writers"])):
             related[key].append(each["volume"])
-    restored = (each for each in known if each["volume"] in chosen)
-    mixed = [", ".join((each["volume"], *each["untracked"])) for each in restored if each.get("untracked")]
+    mixed = list[str]()
     for titles in dict.fromkeys(map(tuple, related.values())):
         backups = {chosen[title].get("backup") or title if title in chosen else None for title in titles}
         if len(backups) > 1:
@@ -139,11 +138,6 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
     session.printer.one({"tasks": rows}, "\n".join(messages))
 
 
-def _untracked_data(session: ApiSession) -> list[Json]:
-    """Return the environment's problems about data that no backup includes."""
-    return [each for each in session.client.list(f"{session.scope}/problems") if each["kind"] == "untracked-data"]
-
-
 def group_for_backup(known: Sequence[Json], names: Sequence[str]) -> list[set[tuple[str, str]]]:
     """Return the (host id, volume) pairs that `names` stand for, in groups that are backed up at one instant.
 
@@ -192,9 +186,6 @@ def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, comm
     groups = group_for_backup(_list_volumes(session, find_repository(session)), volumes)
     how = {"operation": "backup", "mode": mode, "command": command}
     _run_tasks(session, [{**how, "hostId": min(own)[0], "volumes": sorted(name for _, name in own)} for own in groups])
-    owners = tuple(f"{name}/" for name in volumes)  # A service with only untracked data has no task that could fail.
-    if omitted := [each for each in _untracked_data(session) if f"{each['subjectName']}/".startswith(owners)]:
-        raise CliError("the backup is incomplete", clean(omitted[0]["what"]), clean(omitted[0]["advice"]))
 
 
 @click.command("snapshots", cls=CliCommand, examples=("node volume snapshots", "node volume snapshots shop_db"))
@@ -356,12 +347,8 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     lines += mixed_backups_warning([each for each in known if each["hostId"] == dead.id], chosen)
     lines += newer_snapshot_notes(listed, chosen)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
-    lines += [f"Also given up if it is there: {each['what']}" for each in _untracked_data(session)]
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
-    fate = f"are pinned to {target.names[0]} instead"
-    if session.client.get(CLUSTER)["featureLevel"] < 5:
-        fate = f"stay down until you deploy them with `--on {target.names[0]}`, as the cluster's upgrade is unfinished"
-    lines += [f"Services that are pinned to {dead.names[0]} {fate}"]
+    lines += [f"Services that are pinned to {dead.names[0]} are pinned to {target.names[0]} instead"]
     lines += [
         f"If {dead.names[0]} may only be cut off, turn it off first: until it reaches the cluster again, it serves "
         "its old data to clients that still reach it"

@@ -421,14 +421,14 @@ class Deployment:
             self.report.warn(f"There is no stack {self.stack.name}{self.stack.session.where}: name it with -p")
         return [name for name in names if self.stack.find(name) is not None]
 
-    def remove(self, names: Sequence[str], *, yes: bool) -> None:
+    def remove(self, names: Sequence[str]) -> None:
         """Remove services that exist; their stack, volumes and secrets stay."""
-        self._run_project("Deleting", "deleted", [self._removal_job(name, yes=yes) for name in names])
+        self._run_project("Deleting", "deleted", [self._removal_job(name) for name in names])
 
-    def _removal_job(self, name: str, *, yes: bool | None = None) -> Job:
+    def _removal_job(self, name: str) -> Job:
         def steps() -> Iterator[None]:
             if self.stack.find(name) is not None:
-                self.stack.remove(name, yes=yes)
+                self.stack.remove(name)
                 yield
 
         return Job(name, self._logged_steps(name, "Deleting", "Deleted", steps()), is_removal=True)

@@ -15,9 +15,7 @@ import msgspec
 from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
 from node.cli.compose.routing import networks_body, routing_body, routing_fields, rules_body, strip_type_and_nulls
-from node.cli.confirming import delete_owner
 from node.cli.errors import CliError
-from node.cli.finding import check_isolated, require_domain_options
 from node.cli.inputs import read_restart
 from node.cli.names import REMOVAL_STATES
 from node.cli.releasing import list_releases
@@ -26,7 +24,7 @@ from node.compose.plan import STOPPED, PlanError, PlanOptions, RunningService, R
 from node.compose.project import ComposeService, Project, named_volumes, with_names
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
-from node.state.traffic.domains import DomainSource, format_options
+from node.state.traffic.domains import DomainSource
 from node.state.units import launches_of
 
 Json = dict[str, Any]
@@ -214,8 +212,7 @@ class RemoteStack:
         """Turn the isolation of the existing stack on or off."""
         assert self.row is not None
         self._report.info(f"{'Isolating' if is_isolated else 'Ending the isolation of'} stack {self.name}")
-        self.row = row = self.session.client.put(self.session.path("stack", self.row["id"]), {"isolated": is_isolated})
-        check_isolated(row, is_isolated)
+        self.row = self.session.client.put(self.session.path("stack", self.row["id"]), {"isolated": is_isolated})
 
     def create(self, service: ComposeService, *, isolated: bool | None = None) -> None:
         """Create a service, which stays inactive, and the stack if that is missing.
@@ -226,7 +223,6 @@ class RemoteStack:
         if self.row is None:
             self._report.info(f"Creating stack {self.name}")
             self.row = self.session.client.post(self.session.path("stack"), {"name": self.name, "isolated": isolated})
-            check_isolated(self.row, isolated)
             if self.row.get("isolated"):
                 self._report.info(f"Stack {self.name} is isolated: other stacks need a link or a shared network")
         self._report.info(f"Creating service {config.name}")
@@ -241,8 +237,6 @@ class RemoteStack:
         self._cache_row(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body, params=params))
 
     def _routing(self, service: ComposeService) -> Json:
-        if format_options(service.config.domains):
-            require_domain_options(self.session)
         return routing_body(service, self._certificates if service.routes.all_certificates else {})
 
     def route(self, name: str, service: ComposeService) -> None:
@@ -274,10 +268,10 @@ class RemoteStack:
         ]
         self.act(name, "setservicelinks", {"serviceLinks": wanted})
 
-    def remove(self, name: str, *, yes: bool | None) -> None:
-        """Begin to remove a service. `yes` is passed to `delete_owner`; with None, the API's refusal is final."""
+    def remove(self, name: str) -> None:
+        """Begin to remove a service."""
         path = self.session.path("service", self.require(name)["id"])
-        self._cache_row(self.session.client.delete(path) if yes is None else delete_owner(self.session, path, yes=yes))
+        self._cache_row(self.session.client.delete(path))
 
     def _cache_row(self, row: Json) -> None:
         self.services[row["name"].lower()] = row

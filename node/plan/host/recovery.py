@@ -221,7 +221,7 @@ def is_fencing_refusal(why: str, generation: int, *, has_leader: bool) -> bool:
     A refusal that names an older generation than this host's `generation` proves nothing. Nor does a refusal from a
     peer that merely does not know this host, since that peer may lag behind.
     """
-    named = re.search(r"\(generation ([0-9]{1,19})\)$", why)  # Release 0.4 names none.
+    named = re.search(r"\(generation ([0-9]{1,19})\)$", why)
     is_outdated = named is not None and int(named[1]) < generation
     return not is_outdated and (GIVEN_UP in why or (REMOVED in why and not has_leader))
 

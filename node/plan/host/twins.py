@@ -39,7 +39,6 @@ REPORT_DELAY_MS = 15_000
 """How long after a twin was told to stop its host may still report a start that was already under way."""
 _ROOT_PREFIXES = tuple(f"{root}{slash}:" for root in sorted(DATA_ROOTS) for slash in ("", "/"))
 """How the mounts begin that contain the named volumes of a host."""
-_SAME_PROGRAM = "runs the same program on"
 
 
 class TwinWait(NamedTuple):
@@ -98,7 +97,7 @@ class Twins:
             # Docker tells the effective command only of a container that it has created.
             is_unknown = row.uuid not in self._known and (common or self._database_of(other))
             is_racing = (is_similar or name) and other.uuid in self._starting
-            if is_unknown or is_racing or (is_remote and _has_yielded(row)):
+            if is_unknown or is_racing or (is_remote and row.seen.awaits_twin):
                 wait = wait or TwinWait()
         return wait
 
@@ -182,7 +181,7 @@ class Twins:
     def _may_start_unseen(self, other: Container) -> bool:
         """Whether a container on another host may have started without the state knowing it yet."""
         host = self._state.hosts.get(other.host_id or 0)
-        if host is None or _has_yielded(other):
+        if host is None or other.seen.awaits_twin:
             return False
         last_heard = self._now if host.up else host.since or 0
         return is_wanted(other) or last_heard < (other.since or 0) + REPORT_DELAY_MS
@@ -226,12 +225,7 @@ def _describe_conflict(row: Container, other: Container, name: str) -> str:
     )
     if ONE_OFF_LABEL in row.launch.labels:
         advice = f"run a shell or a script in that container, with `node exec {other.title} …`, or stop it first"
-    return f"{other.title} {_SAME_PROGRAM} {name}, and a second server corrupts a database: {advice}"
-
-
-def _has_yielded(row: Container) -> bool:
-    """Whether a container has reported that it waits. During a cluster's upgrade from 0.4, only its message says so."""
-    return row.seen.awaits_twin or (row.seen.step_failed and _SAME_PROGRAM in (row.seen.message or ""))
+    return f"{other.title} runs the same program on {name}, and a second server corrupts a database: {advice}"
 
 
 def _is_of_other_service(row: Container, other: Container) -> bool:

@@ -140,9 +140,7 @@ def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[st
                 yield f"its volume {name} has a driver or options; copy that by hand"
 
 
-def check_target(
-    source: Host, target: Host, group: MigrationGroup, target_rows: Iterable[Container], feature_level: int = 5
-) -> None:
+def check_target(source: Host, target: Host, group: MigrationGroup, target_rows: Iterable[Container]) -> None:
     """Raise RefusedError unless `target` can take the group's volumes. `target_rows` are its containers."""
     if target.id == source.id or target.environment_id != source.environment_id:
         raise RefusedError("InvalidOption", f"they cannot move to {target.name}: name another host", "hostId")
@@ -153,8 +151,6 @@ def check_target(
         message = f"{target.name} has a volume {name} of its own: remove that first, or name another host"
         raise RefusedError("Conflict", message, "hostId")
     room = MAX_LEFT_ANONYMOUS - len(target.anonymous_volumes)  # Named volumes are left to `check_room`.
-    if feature_level < 5:
-        room = MAX_REMEMBERED - max(len(target.volumes), len(target.anonymous_volumes))
     if len(group.volumes) > min(room, MAX_REMEMBERED - len(source.outdated_volumes)):
         message = f"{source.name} or {target.name} has too many volumes that nothing uses: see `node volume prune`"
         raise RefusedError("MaxLimitExceeded", message)
@@ -168,7 +164,7 @@ def replaced_units(group: MigrationGroup) -> list[list[Container]]:
     return [unit for unit in group.units if not outlives_host(unit)]
 
 
-def after_move(source: Host, target: Host, group: MigrationGroup, at: int, feature_level: int = 5) -> tuple[Host, Host]:
+def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tuple[Host, Host]:
     """Return `(source, target)`, updated for a move that was completed at the time `at` (epoch ms).
 
     The target now owns the volumes and may run containers on them. The source's copies are marked as outdated.
@@ -185,7 +181,7 @@ def after_move(source: Host, target: Host, group: MigrationGroup, at: int, featu
     for row in group.rows:
         named |= dict.fromkeys(local_volumes(row.launch), row.service_id or 0)
         left = left_volumes(replace(row, removed=at), row.number or 0, ())
-        target = with_slot_volumes(target, left, lambda service_id: True, feature_level)
+        target = with_slot_volumes(target, left, lambda service_id: True)
     return replace(
         without_volumes(source, names),
         anonymous_volumes=tuple(each for each in source.anonymous_volumes if each.name not in names),

@@ -18,7 +18,6 @@ from node.state.resources.volumes import (
     anonymous_data,
     anonymous_paths,
     may_lose_data,
-    trim_volumes,
     why_old_stops_first,
 )
 from node.state.rules.affinity import is_global
@@ -29,7 +28,7 @@ MAX_ANONYMOUS = 16
 MAX_PATH = 1024
 """Maximum length of a recorded volume's mount path, in characters."""
 UNTRACKED_VOLUME_WARNING = "it has more anonymous volumes than Corral can track"
-"""Part of such a container's status message. A field of its own could not be reported below feature level 5."""
+"""Part of such a container's status message."""
 
 
 def limit_anonymous_volumes(volumes: dict[str, str]) -> dict[str, str]:
@@ -68,17 +67,15 @@ def may_leave_data(old: Iterable[Container], launch: LaunchConfig, sidekicks: It
     configs = {"": launch} | {each.name: each.launch for each in sidekicks}
     heirs = {name for name, each in configs.items() if not may_lose_data(each)}
     rows = (row for row in old if row.sidekick in heirs and not may_lose_data(row.launch))
-    return any(row.anonymous_volumes or row.seen.may_write_at_stop for row in rows)
+    return any(row.anonymous_volumes or row.seen.has_unwritten_volumes for row in rows)
 
 
-def may_overlap(
-    old: Collection[Container], launch: LaunchConfig, sidekicks: Sequence[Sidekick], feature_level: int
-) -> bool:
+def may_overlap(old: Collection[Container], launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> bool:
     """Whether an upgrade may run containers with these configs beside a service's `old` ones."""
     new = launches_of(launch, sidekicks)
-    if feature_level >= 5 and may_leave_data(old, launch, sidekicks):
+    if may_leave_data(old, launch, sidekicks):
         return allows_overlap(new)
-    return why_old_stops_first((row.launch for row in old), new, anonymous_paths(old), feature_level) is None
+    return why_old_stops_first((row.launch for row in old), new, anonymous_paths(old)) is None
 
 
 def slot_number(launch: LaunchConfig, number: int | None) -> int:
@@ -131,19 +128,15 @@ def left_volumes(row: Container, number: int, others: Iterable[Container]) -> tu
     )
 
 
-def with_slot_volumes(
-    host: Host, left: tuple[SlotVolume, ...], exists: Callable[[int], bool], feature_level: int
-) -> Host:
+def with_slot_volumes(host: Host, left: tuple[SlotVolume, ...], exists: Callable[[int], bool]) -> Host:
     """Return `host` with the anonymous volumes `left` added to its records.
 
     `exists` tells whether a service id still exists. A long list loses the volumes of removed services, which no
-    container can get again; below feature level 5, it is cut by `trim_volumes`.
+    container can get again.
     """
     volumes = host.anonymous_volumes + left
     owners = [each.service_id for each in volumes]
-    if feature_level < 5:
-        volumes = trim_volumes(volumes, owners, exists)
-    elif len(volumes) > MAX_REMEMBERED and (gone := {each for each in set(owners) if not exists(each)}):
+    if len(volumes) > MAX_REMEMBERED and (gone := {each for each in set(owners) if not exists(each)}):
         volumes = tuple(each for each in volumes if each.service_id not in gone)
     return replace(host, anonymous_volumes=volumes)
 

@@ -206,7 +206,7 @@ def record_uses(
                 del slots[name]
         sharers[name] = tuple(sorted(users - {owner}))
     host = replace(host, volume_slots=slots, volume_sharers=_without_removed(state, sharers))
-    return with_volumes_of(state, host, user, taken)
+    return with_volumes_of(host, user, taken)
 
 
 def _confirm_copies(host: Host, row: Container) -> Host:
@@ -239,9 +239,9 @@ def read_globally(state: State, host: Host, rows: Iterable[Container], names: Se
 def inherit_users(state: State, target: Host, source: Host, rows: Iterable[Container], names: Iterable[str]) -> Host:
     """Return `target` with all users of the data `names` that it has got from `source`, in a move or a rescue.
 
-    `source` and its containers `rows` are as they were before that. Below feature level 5, nothing changes.
+    `source` and its containers `rows` are as they were before that.
     """
-    users = {name: set[int]() for name in names if state.feature_level >= 5}
+    users = {name: set[int]() for name in names}
     for name, owner in (each for each in source.volumes if each[0] in users):
         users[name] |= left_by(state, source, name, owner)
     for row in (each for each in rows if not _runs_globally(state, each)):

@@ -43,9 +43,9 @@ def _count(uses: Set[VolumeUse]) -> int:
 
 
 def check_room(state: State, allocations: Allocations, host: Host, names: Iterable[str], service_id: int = 0) -> None:
-    """Raise RefusedError if a host has no room for the volumes or folders `names`; never below feature level 5."""
+    """Raise RefusedError if a host has no room for the volumes or folders `names`."""
     uses = {(name, service_id) for name in names}
-    if state.feature_level >= 5 and not has_room(allocations, host, left_uses(state, host), uses):
+    if not has_room(allocations, host, left_uses(state, host), uses):
         raise RefusedError("MaxLimitExceeded", f"{host.name} is {AT_LIMIT}: {FREE_VOLUMES_ADVICE}")
 
 

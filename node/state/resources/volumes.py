@@ -6,9 +6,8 @@ none of it by itself, and the scheduler brings containers back to it.
 
 import posixpath
 import re
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import lru_cache, partial
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import lru_cache
 from itertools import chain
 from typing import Literal
 
@@ -30,7 +29,7 @@ NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "gluste
 MAX_TRACKED_MOUNTS = 64
 """Maximum volumes, and maximum folders, of one container that the scheduler tracks."""
 MAX_REMEMBERED = 512
-"""Maximum outdated volumes of a host; below feature level 5, also of each list of left-behind volumes."""
+"""Maximum outdated volumes of a host."""
 MAX_NAME = 255
 """The longest volume name that Docker accepts."""
 MAX_DEPTH = 12
@@ -285,34 +284,11 @@ def service_exists(state: State, service_id: int) -> bool:
     return service_id in state.services and state.services[service_id].removed is None
 
 
-def with_volumes_of(state: State, host: Host, service_id: int, names: Collection[str]) -> Host:
+def with_volumes_of(host: Host, service_id: int, names: Collection[str]) -> Host:
     """Return `host` with the volumes and folders `names` recorded as data that a service has left; 0 is no service."""
     taken = set(names)
     others = (each for each in host.volumes if each[0] not in taken)
-    return with_records(state, host, (*others, *((name, service_id) for name in names)))
-
-
-def with_records(state: State, host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
-    """Return `host` with this list of left-behind volumes, which `trim_volumes` cuts only below feature level 5."""
-    if state.feature_level < 5:
-        volumes = trim_volumes(volumes, [owner for _, owner in volumes], partial(service_exists, state))
-    return _with_only(host, volumes)
-
-
-def trim_volumes[T](volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
-    """Cut a host's list of left-behind volumes (oldest first) to MAX_REMEMBERED entries, keeping the order.
-
-    `service_ids[i]` owns `volumes[i]`, and `exists` tells whether a service id still exists. The oldest volumes of
-    removed services are dropped first, then those of the service with the most volumes. This is the rule of
-    feature level 4.
-    """
-    if len(volumes) <= MAX_REMEMBERED:
-        return tuple(volumes)
-    later, rank = Counter[int](), {}
-    for at, service_id in reversed(list(enumerate(service_ids))):
-        rank[at] = (0, later[service_id], -at) if exists(service_id) else (1, 0, -at)
-        later[service_id] += 1
-    return tuple(volumes[at] for at in sorted(sorted(rank, key=rank.__getitem__)[:MAX_REMEMBERED]))
+    return with_records(host, (*others, *((name, service_id) for name in names)))
 
 
 def without_volumes(host: Host, names: Collection[str]) -> Host:
@@ -320,27 +296,26 @@ def without_volumes(host: Host, names: Collection[str]) -> Host:
     gone = set(names)
     unconfirmed = {name: users for name, users in host.unconfirmed_users.items() if name not in gone}
     host = msgspec.structs.replace(host, unconfirmed_users=unconfirmed)
-    return _with_only(host, tuple(each for each in host.volumes if each[0] not in gone))
+    return with_records(host, tuple(each for each in host.volumes if each[0] not in gone))
 
 
-def _with_only(host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
+def with_records(host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
     """Return `host` with this list of left-behind volumes, and without the slots and sharers of all others."""
     slots = {name: host.volume_slots[name] for name, _ in volumes if name in host.volume_slots}
     sharers = {name: host.volume_sharers[name] for name, _ in volumes if name in host.volume_sharers}
     return msgspec.structs.replace(host, volumes=volumes, volume_slots=slots, volume_sharers=sharers)
 
 
-def allows_overlap(new: Iterable[LaunchConfig], feature_level: int = 5) -> bool:
+def allows_overlap(new: Iterable[LaunchConfig]) -> bool:
     """Whether labels let a unit with these configs use its volumes together with its predecessor.
 
-    Each container needs the label, since each may have data of its own. Below feature level 5, one is enough.
+    Each container needs the label, since each may have data of its own.
     """
-    labelled = [launch.labels.get(START_FIRST_LABEL) == "always" for launch in new]
-    return all(labelled) if feature_level >= 5 else any(labelled)
+    return all(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new)
 
 
 def why_old_stops_first(
-    old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str], feature_level: int = 5
+    old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str]
 ) -> str | None:
     """Return why an upgrade must stop the `old` containers before it starts the `new`; None if it need not.
 
@@ -348,7 +323,7 @@ def why_old_stops_first(
     have a writable mount, even of different sources, or that `anonymous` is not empty. `anonymous` holds the mount
     paths of the old containers' anonymous volumes with data. The result is always None if `new` `allows_overlap`.
     """
-    if allows_overlap(new, feature_level):
+    if allows_overlap(new):
         return None
     later = any(writes for launch in new for writes in sources_of(launch).values())
     both = (name for launch in old for name, writes in sources_of(launch).items() if writes and later)

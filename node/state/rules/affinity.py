@@ -29,19 +29,16 @@ def is_global(labels: Mapping[str, str]) -> bool:
     return lowercase(labels.get(GLOBAL_LABEL, "")) == "true"
 
 
-def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str], *, trims: bool = True) -> bool:
-    """Whether a container with `labels` may be on a host with `host_labels`.
-
-    `trims` ignores spaces around `=`, as the scheduler does. Commands below feature level 5 are applied without that.
-    """
-    wanted, unwanted = (_pairs(labels.get(key, ""), trims=trims) for key in (HOST_LABEL, f"{HOST_LABEL}_ne"))
+def allows_host(labels: Mapping[str, str], host_labels: Mapping[str, str]) -> bool:
+    """Whether a container with `labels` may be on a host with `host_labels`."""
+    wanted, unwanted = (_pairs(labels.get(key, "")) for key in (HOST_LABEL, f"{HOST_LABEL}_ne"))
     have = {lowercase(f"{name}={value}") for name, value in host_labels.items()}
     return wanted <= have and have.isdisjoint(unwanted)
 
 
 def pinned_host(labels: Mapping[str, str]) -> str:
     """Return the name of the one host that the rules allow, in lower case; empty if they name none."""
-    pairs = _pairs(labels.get(HOST_LABEL, ""), trims=False)
+    pairs = (lowercase(each.strip()) for each in labels.get(HOST_LABEL, "").split(","))
     named = (each.removeprefix(ON_HOST) for each in pairs if each.startswith(ON_HOST))
     return min(named, default="")
 
@@ -53,9 +50,8 @@ def pinned_to(host: str, labels: Mapping[str, str]) -> dict[str, str]:
 
 
 @lru_cache(maxsize=32)  # Callers check the rules of one service, two for each sidekick, against every host.
-def _pairs(rule: str, *, trims: bool) -> frozenset[str]:
-    entries = _entries(rule) if trims else map(str.strip, rule.split(","))
-    return frozenset(lowercase(each) for each in entries if each)
+def _pairs(rule: str) -> frozenset[str]:
+    return frozenset(lowercase(each) for each in _entries(rule) if each)
 
 
 def split_rule(value: str, own: str) -> tuple[str, ...]:

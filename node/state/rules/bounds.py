@@ -4,7 +4,6 @@ A *value* is an entry of a list or map, at any depth. New types and fields are c
 up to 120 values, 15 labels and 180 characters of scheduler rules.
 """
 
-import sys
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
@@ -43,12 +42,12 @@ MAX_RULES = 4096
 MAX_VOLUMES = 128
 """Maximum volumes of a row; like labels, each is indexed for each container."""
 MAX_NON_ASCII = 4096
-"""Maximum total length of those labels of a row that contain a non-ASCII character, from feature level 5 on.
+"""Maximum total length of those labels of a row that contain a non-ASCII character.
 
 The scheduler converts all labels of each container to lower case, which takes about 50 times longer for such text.
 """
 MAX_VOLUMES_FROM = 64
-"""Maximum `volumes_from` entries of a service with its sidekicks, from feature level 5 on.
+"""Maximum `volumes_from` entries of a service with its sidekicks.
 
 Hosts resolve each entry for each container. Without duplicates, the largest unit has 55.
 """
@@ -112,7 +111,6 @@ class RowSize(NamedTuple):
 
 
 BOUNDS = RowSize(MAX_VALUES, MAX_LABELS, MAX_RULES, MAX_VOLUMES, MAX_NON_ASCII, MAX_VOLUMES_FROM)
-_BOUNDS_BELOW_LEVEL_5 = BOUNDS._replace(non_ascii=sys.maxsize, volumes_from=sys.maxsize)
 _REFUSALS = (
     ("entries in all its lists and maps", "put long lists into a file of the image or into a secret", None),
     ("labels", "leave some out", "labels"),
@@ -123,25 +121,24 @@ _REFUSALS = (
 )
 
 
-def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]], feature_level: int) -> None:
+def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]]) -> None:
     """Raise RefusedError if `command` has made a row grow beyond BOUNDS.
 
     `changed` holds an (old, new) pair for each written row. A row that predates the limits may keep its size.
     Rollbacks, rescues and the containers of services are exempt, since they only copy what such a row holds. Histories
     have their own limits.
     """
-    bounds = BOUNDS if feature_level >= 5 else _BOUNDS_BELOW_LEVEL_5
     for old, new in () if isinstance(command, _RESTORING) else changed:
         if new is None or isinstance(new, History) or (isinstance(new, Container) and new.service_id is not None):
             continue
         if old is not None and all(getattr(old, name, None) is value for name, value in _counted(new)):
             continue
         for place, has in enumerate(size_of(new)):
-            if has > bounds[place] and (old is None or has > size_of(old)[place]):
+            if has > BOUNDS[place] and (old is None or has > size_of(old)[place]):
                 what, remedy, field = _REFUSALS[place]
                 who = (getattr(new, "name", None) or "it")[:MAX_LABEL]
                 parts = ", sidekicks included" if getattr(new, "sidekicks", ()) else ""
-                message = f"{who} would have {has} {what}{parts}, and may have {bounds[place]}: {remedy}"
+                message = f"{who} would have {has} {what}{parts}, and may have {BOUNDS[place]}: {remedy}"
                 raise RefusedError("MaxLimitExceeded", message, field)
 
 

@@ -34,13 +34,12 @@ def abandoned_data(
     launch: LaunchConfig,
     sidekicks: Sequence[Sidekick],
     anonymous: Collection[str],
-    feature_level: int = 5,
 ) -> str:
     """List, in one line, the writable volumes that a service would lose in an upgrade; empty if there are none.
 
     A volume that moves to another path counts too, since the program still reads the old path; it is listed as
     `source:path`. `anonymous` holds the paths of the service's anonymous volumes with data. Containers with
-    `corral.move=always` are exempt. From feature level 5, a volume also counts if only one of its writers loses it.
+    `corral.move=always` are exempt. A volume also counts if only one of its writers loses it.
     """
     new = {lowercase(each.name): each.launch for each in sidekicks}
     pairs = [
@@ -62,7 +61,7 @@ def abandoned_data(
                 for each in anonymous
                 if inherits_volume(before, each) and not inherits_volume(after, each)
             )
-    if old.sidekicks and feature_level >= 5:
+    if old.sidekicks:
         upgraded = [replace(each, launch=new.get(lowercase(each.name), each.launch)) for each in old.sidekicks]
         listed = {each.partition(":")[0] for each in found}
         found += (each for each in _detached_data(old, launch, upgraded, anonymous) if each not in listed)
@@ -76,7 +75,7 @@ def unmounted_data(
     """Return the refusal for the `abandoned_data` of a service with the containers `rows`, as a list of at most one."""
     hosts = (host for host in state.hosts.values() if host.removed is None)
     paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == old.id}
-    lost = abandoned_data(old, launch, sidekicks, sorted(paths.union(anonymous_paths(rows))), state.feature_level)
+    lost = abandoned_data(old, launch, sidekicks, sorted(paths.union(anonymous_paths(rows))))
     return [f"{old.name} would start without its data in {lost}: keep that mount, or confirm this"] if lost else []
 
 
@@ -113,14 +112,13 @@ def without_relative_paths[ServiceT: ServiceConfig](
     return replace(service, launch=strip(service.launch), sidekicks=sidekicks)
 
 
-def check_successor(old: Service, new: Service, feature_level: int) -> None:
+def check_successor(old: Service, new: Service) -> None:
     """Raise RefusedError if the service `old` and its replacement `new` write to the same volume or folder.
 
     The two would run side by side for a while. The label `corral.start_first=always` on `new` allows that.
     """
-    sidekicks = new.sidekicks if feature_level >= 5 else ()
-    if not allows_overlap(launches_of(new.launch, sidekicks)) and (both := _written_by(old) & _written_by(new)):
-        who = f"{new.name} and its sidekicks" if sidekicks else new.name
+    if not allows_overlap(launches_of(new.launch, new.sidekicks)) and (both := _written_by(old) & _written_by(new)):
+        who = f"{new.name} and its sidekicks" if new.sidekicks else new.name
         message = (
             f"{old.name} and {new.name} would both write to {min(both)[:MAX_NAME]}: upgrade {old.name} itself, which"
             f" stops it first, or give {who} the label {START_FIRST_LABEL}=always"

@@ -90,7 +90,7 @@ def data_in_use(
     rows = [row for row in rows if row.sidekick in configs and row.desired != "removed" and may_lose_data(row.launch)]
     rows.sort(key=lambda row: row.id)
     trackable, other = set[str](), {f"VOLUME {path}" for row in rows for path in row.anonymous_volumes}
-    if any(row.seen.starts and row.seen.may_write_at_stop for row in rows):
+    if any(row.seen.starts and row.seen.has_unwritten_volumes for row in rows):
         other.add("anonymous volumes")  # A program such as Redis writes when it is stopped.
     shared, unit = shared_folders(state.settings), unit_by_name(old.launch, old.sidekicks)
     versions = {(name, unit[name].data_volumes): unit[name] for name in configs}

@@ -48,11 +48,8 @@ def requests_api_key(labels: Mapping[str, str]) -> bool:
     return lowercase(labels.get(AGENT_LABEL, "")) == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
 
 
-def host_privileges(launch: LaunchConfig, feature_level: int = 5) -> Iterator[tuple[str, str]]:
-    """Yield (API field name, value as shown in messages) for each option that gives privileges on the host.
-
-    Below `feature_level` 5, ROTATION_OPTIONS without a driver count too, as they do for replicas of release 0.4.
-    """
+def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
+    """Yield (API field name, value as shown in messages) for each option that gives privileges on the host."""
     if launch.privileged:
         yield "privileged", "true"
     if requests_api_key(launch.labels):
@@ -63,14 +60,13 @@ def host_privileges(launch: LaunchConfig, feature_level: int = 5) -> Iterator[tu
         yield "pidMode", "host"
     if (launch.log_driver or "") not in SAFE_LOG_DRIVERS:
         yield "logConfig", f"driver {launch.log_driver}"
-    elif not launch.log_driver and launch.log_options.keys() - (ROTATION_OPTIONS if feature_level >= 5 else ()):
+    elif not launch.log_driver and launch.log_options.keys() - ROTATION_OPTIONS:
         yield "logConfig", "without a driver, whose options go to that of the host,"
     if (launch.volume_driver or "") not in VOLUME_DRIVERS:
         yield "volumeDriver", str(launch.volume_driver)
     yield from (("capAdd", name) for name in launch.cap_add if name not in DEFAULT_CAPABILITIES)
     yield from (("devices", text) for text in launch.devices)
     yield from (("deviceRequests", each.driver or "gpu") for each in launch.device_requests)
-    yield from (("secrets", f"seed of {each.target}") for each in launch.secrets if each.kind == "seed")
     yield from (("securityOpt", text) for text in launch.security_opt if not _HARDENING.fullmatch(text))
     yield from (("dataVolumes", text) for text in launch.data_volumes if text.startswith("/") and ":" in text)
     yield from _kernel_privileges(launch)

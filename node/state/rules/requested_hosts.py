@@ -48,7 +48,7 @@ def _own_homes(
     shared, records = shared_folders(state.settings), index.of_environment(state, new.environment_id)
     names = {name for name in _data_of(new) if not is_within(name, shared)}
     homes = own_copies(new, names, (each for each in rows if each.seen.starts), records)
-    # A record from feature level 4 names only the last of the services that have used the copy, so any will do.
+    # A migrated record may name only the last of the services that have used the copy, so any will do.
     unrecorded = (names & _data_of(old)) - homes.keys()
     wanted = _request_of(new)
     for record in sorted(records, key=lambda each: (each.host.id != wanted, each.host.id)) if old.create_index else ():

@@ -43,8 +43,7 @@ def record_audit(txn: Txn, command: RecordAudit) -> Done:
         if abs(txn.at - entry.created) > MAX_CLOCK_SKEW_MS:
             fields["created"] = txn.at
         txn.put(AuditRow(id=txn.next_id(AuditRow), host_id=host_id, **fields))
-    select = rows_to_evict if txn.feature_level >= 5 else _rows_to_evict_at_level_4
-    for row_id in select(txn.table(AuditRow).values()):
+    for row_id in rows_to_evict(txn.table(AuditRow).values()):
         txn.drop(AuditRow, row_id)
     return Done("auditLog", len(new))
 
@@ -70,21 +69,6 @@ def rows_to_evict(rows: Iterable[AuditRow]) -> list[int]:
     )
     in_turn = round_robin(candidates, lambda row: row.share if row.code < 400 else _share_of(row))
     return sorted({row.id for row in newest} - {row.id for row in in_turn[:MAX_ROWS]})
-
-
-def _rows_to_evict_at_level_4(rows: Iterable[AuditRow]) -> list[int]:
-    """Like `rows_to_evict`, but with a share for each pair of environment and account."""
-    evicted: list[int] = []
-    shares: dict[object, list[int]] = {"strangers": [], "refused": []}
-    for row in rows:
-        shares.setdefault(_share_of(row), []).append(row.id)
-    for name, most in (("strangers", MAX_UNAUTHENTICATED), ("refused", MAX_REFUSED)):
-        evicted += shares[name][:-most]
-        shares[name] = shares[name][-most:]
-    level = fair_share_limit([len(ids) for ids in shares.values()], MAX_ROWS)
-    evicted += [row_id for ids in shares.values() for row_id in ids[:-level]]
-    # With more actors than rows, each keeps one row, and the oldest of those are dropped.
-    return evicted + sorted(row_id for ids in shares.values() for row_id in ids[-level:])[:-MAX_ROWS]
 
 
 def _share_of(row: AuditRow) -> object:

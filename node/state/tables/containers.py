@@ -57,8 +57,6 @@ from node.state.resources.volumes import (
     local_data,
     service_exists,
     why_old_stops_first,
-    with_volumes_of,
-    without_volumes,
 )
 from node.state.rules.affinity import is_global
 from node.state.rules.configs import (
@@ -205,7 +203,7 @@ def _hold_successor(txn: Txn, service: Service, old: Container, new: Container) 
     """Set `waits_for` in the unit of `new`, a later container in the slot of `old`, if `old` may leave data for it."""
     if service.schedule is not None:
         return  # The planner adds the container of a run only when the earlier ones have stopped.
-    if txn.feature_level < 5 or old.desired == "removed" or not may_leave_data([old], new.launch, service.sidekicks):
+    if old.desired == "removed" or not may_leave_data([old], new.launch, service.sidekicks):
         return
     # On one host both have the same volume, and the agent keeps them apart unless the upgrade starts first.
     starts_first = service.upgrade is not None and service.upgrade.start_first
@@ -441,8 +439,6 @@ def _job_stop(txn: Txn, unit: Collection[Container], row: Container, desired: st
     if desired != "stopped" or row.service_id is None:
         return ""
     service = txn.table(Service)[row.service_id]
-    if txn.feature_level < 5 and row.desired != "stopped" and not STATE_TRAITS[service.state].runs:
-        return ""
     kind = row.job_stop if row.desired == "stopped" else kind_of_stop(service, unit, row)
     awaited = (each.waits_for for each in txn.allocations.by_service[row.service_id].values())
     return "" if kind == "by-hand" and not {part.id for part in unit}.isdisjoint(awaited) else kind
@@ -522,8 +518,6 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             _disable_start_first(txn, row)
         if row.seen.starts or seen.starts or row.anonymous_volumes:
             _remember_volumes(txn, observed)
-        if seen.starts and not row.seen.starts:
-            _forget_other_copies(txn, observed)
         if seen.has_unwritten_volumes and not row.seen.has_unwritten_volumes:
             _hold_early_successors(txn, observed)
         _note_end(txn, observed)
@@ -594,7 +588,7 @@ def _disable_start_first(txn: Txn, row: Container) -> None:
     if service is None or service.upgrade is None or not service.upgrade.start_first:
         return
     launches = launches_of(service.launch, service.sidekicks)
-    if why_old_stops_first((), launches, row.anonymous_volumes, txn.feature_level):
+    if why_old_stops_first((), launches, row.anonymous_volumes):
         txn.put(msgspec.structs.replace(service, upgrade=msgspec.structs.replace(service.upgrade, start_first=False)))
 
 
@@ -604,25 +598,13 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
         return
     if names := local_data(row.launch):
         host = txn.table(Host)[row.host_id]
-        if txn.feature_level >= 5:
-            txn.put(with_slot_of(txn.view(), record_copies(txn.view(), host, row, names), row))
-        else:
-            txn.put(with_volumes_of(txn.view(), host, row.service_id or 0, names))
+        txn.put(with_slot_of(txn.view(), record_copies(txn.view(), host, row, names), row))
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
         left = left_volumes(row, slot_number(service.launch, row.number), others)
         exists = partial(service_exists, txn.view())
-        txn.put(with_slot_volumes(txn.table(Host)[row.host_id], left, exists, txn.feature_level))
-
-
-def _forget_other_copies(txn: Txn, row: Container) -> None:
-    """Forget other hosts' copies of a pinned container's volumes, as members of feature level 4 do."""
-    if txn.feature_level >= 5 or row.launch.requested_host_id is None or not (names := local_data(row.launch)):
-        return
-    for host in list(txn.table(Host).values()):
-        if host.volumes and host.environment_id == row.environment_id and host.id != row.host_id:
-            txn.put(without_volumes(host, names))
+        txn.put(with_slot_volumes(txn.table(Host)[row.host_id], left, exists))
 
 
 def _retain_address(txn: Txn, row: Container) -> None:

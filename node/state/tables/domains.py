@@ -17,7 +17,7 @@ from node.state.confinement import allows_host_privileges
 from node.state.handlers import handles
 from node.state.protection import Protection, launches_in
 from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
-from node.state.rules.domains import check_domains, is_host_name, is_wildcard, route_of, why_unreachable, wildcard_over
+from node.state.rules.domains import check_domains, is_host_name, route_of, why_unreachable, wildcard_over
 from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
 from node.state.traffic.certificates import certificates_by_name
@@ -93,9 +93,7 @@ def check_spares_wildcards(
     """
     is_for_one_stack = command.confinement is not None and command.confinement.stack_id is not None
     for old, new in (pair for pair in written if isinstance(pair[1], Service)):
-        # Routers with middlewares are not granted yet, so `requested_domains` lacks them.
-        asked = requested_domains(new) | {each.name for each in read_labels(new.launch, txn.feature_level).domains}
-        for name in sorted(asked - (requested_domains(old) if old else set())):
+        for name in sorted(requested_domains(new) - (requested_domains(old) if old else set())):
             holder = next(iter(_other_holders(txn, new, wildcard_over(name))), new)
             if holder.stack_id != new.stack_id and (is_for_one_stack or protection.why_read_only(txn.view(), holder)):
                 message = f"{name} is served by {wildcard_over(name)} of a stack that you may not change"
@@ -146,8 +144,6 @@ def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
 
 
 def _check_claims(txn: Txn, row: Service, known: tuple[Domain, ...]) -> None:
-    if txn.feature_level < 5 and any(is_wildcard(each.name) for each in row.domains):
-        raise RefusedError("InvalidFormat", "a wildcard needs `node upgrade --finish` first", "domains")
     check_domains(row.domains)
     if why := why_unreachable(row):
         raise RefusedError("InvalidOption", f"{row.name} can have no domains: {why}", "domains")
@@ -205,7 +201,7 @@ def _other_holders(txn: Txn, row: Service, name: str) -> Iterable[Service]:
 def _grant_labels(txn: Txn, row: Service) -> None:
     """Grant the domains that a service's labels request. Never refuses: the service waits for names that are taken."""
     is_excluded = is_leaving(row) or row.kind != "service" or why_unreachable(row)
-    wanted = () if is_excluded else read_labels(row.launch, txn.feature_level).domains
+    wanted = () if is_excluded else read_labels(row.launch).domains
     if not (wanted or row.label_domains or row.refused_names):
         return
     room = MAX_ENVIRONMENT_DOMAINS - txn.domain_claims.counts[row.environment_id] + len(row.label_domains)

@@ -80,7 +80,7 @@ def init_cluster(command: InitCluster, at: int) -> State:
         uuid=command.environment_uuid,
         created=at,
         name="Default",
-        is_confined=command.feature_level >= 5,
+        is_confined=True,
     )
     return State(
         feature_level=command.feature_level,
@@ -130,7 +130,7 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
 def create_environment(txn: Txn, command: CreateEnvironment) -> Done:
     _check_unique_name(txn, command.name)
     check_members(txn, command.members)
-    is_confined = txn.feature_level >= 5 and not command.allows_host_privileges
+    is_confined = not command.allows_host_privileges
     chosen_at = 0 if command.orchestration == "cattle" else txn.at
     row = txn.new_row(Environment, command, chosen_at=chosen_at, is_confined=is_confined)
     txn.put(row)

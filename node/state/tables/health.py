@@ -144,9 +144,9 @@ def with_healthy_run(txn: Txn, before: Container, after: Container) -> Container
     """Return the container row `after`, noting in `healthy_run` if the container has just stopped being healthy.
 
     `before` and `after` are the row before and after a host's report. `healthy_run` is set to the start count of the
-    run that was healthy, which `is_still_initializing` reads. Below the cluster feature level 5, nothing is noted.
+    run that was healthy, which `is_still_initializing` reads.
     """
-    if txn.feature_level >= 5 and container_health(before) == "healthy" != container_health(after):
+    if container_health(before) == "healthy" != container_health(after):
         return msgspec.structs.replace(after, healthy_run=before.seen.starts)
     return after
 

@@ -10,13 +10,10 @@ import msgspec
 from node.commands import (
     AdmitHost,
     ClaimHost,
-    FinishDataSearch,
     ForgetVolume,
     MarkHostDown,
     MarkHostUp,
-    MarkUnconfirmedCopies,
     NoteOnsets,
-    RecordFoundCopies,
     RecordVolumeHomes,
     RemoveHost,
     RemoveMachine,
@@ -34,7 +31,6 @@ from node.model import (
     Host,
     JoinToken,
     RefusedError,
-    Service,
 )
 from node.model.casing import lowercase
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
@@ -44,7 +40,7 @@ from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, runs_once, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import GLOBAL_SLOT, is_global_service, record_uses
+from node.state.resources.volume_copies import GLOBAL_SLOT
 from node.state.resources.volume_limits import check_room
 from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
@@ -107,10 +103,12 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
 
 
 def _readmitted(row: Host, old: Host, at: int) -> Host:
-    """Return the new `row` of a host with the fields that it keeps from its `old` one from feature level 5."""
+    """Return the new `row` of a host with the fields that it keeps from its `old` one."""
     return msgspec.structs.replace(
         row,
         returned_at=old.returned_at if old.up else at,
+        volumes=old.volumes,
+        anonymous_volumes=old.anonymous_volumes,
         volume_slots=old.volume_slots,
         volume_sharers=old.volume_sharers,
         unconfirmed_users=old.unconfirmed_users,
@@ -165,10 +163,8 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         place=old.place if old is not None else "",
         counted_token=old.counted_token if old is not None else command.counted_token,
         drain=old.drain if old is not None else None,
-        volumes=old.volumes if old is not None else (),
-        anonymous_volumes=old.anonymous_volumes if old is not None else (),
     )
-    if old is not None and txn.feature_level >= 5:
+    if old is not None:
         row = _readmitted(row, old, txn.at)
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
@@ -381,41 +377,8 @@ def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
             check_room(txn.view(), txn.allocations, row, [name])
             slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
             home = msgspec.structs.replace(row, volume_slots=slots)
-            txn.put(with_records(txn.view(), home, (*row.volumes, (name, 0))))
+            txn.put(with_records(home, (*row.volumes, (name, 0))))
     return Done("host", rows[0].id)
-
-
-@handles(RecordFoundCopies)
-def record_found_copies(txn: Txn, command: RecordFoundCopies) -> Done:
-    """Record copies as if a container of the service had left them. Outdated and incomplete copies are skipped."""
-    owner, name = command.service_id, command.name
-    rows = [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
-    if not rows or not 0 < len(name) <= MAX_NAME or (owner and owner not in txn.table(Service)):
-        raise RefusedError("InvalidOption", "expected hosts, a volume or folder, and an existing service or none")
-    is_everywhere = not owner or is_global_service(txn.view(), owner)
-    for row in (each for each in rows if not blocking_claim(each, [name], "container")):
-        check_room(txn.view(), txn.allocations, row, [name], owner)
-        txn.put(record_uses(txn.view(), row, owner, [name], {name}, is_everywhere=is_everywhere))
-    return Done("host", rows[0].id)
-
-
-@handles(MarkUnconfirmedCopies)
-def mark_unconfirmed_copies(txn: Txn, command: MarkUnconfirmedCopies) -> Done:
-    """Add a service to the unconfirmed users of copies. Outdated and incomplete copies are skipped."""
-    name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
-    if not rows or not 0 < len(name) <= MAX_NAME or command.service_id not in txn.table(Service):
-        raise RefusedError("InvalidOption", "expected hosts, a volume or folder, and an existing service")
-    for row in (each for each in rows if not blocking_claim(each, [name], "container")):
-        check_room(txn.view(), txn.allocations, row, [name])
-        users = tuple(sorted({command.service_id, *row.unconfirmed_users.get(name, ())}))
-        txn.put(msgspec.structs.replace(row, unconfirmed_users=row.unconfirmed_users | {name: users}))
-    return Done("host", rows[0].id)
-
-
-@handles(FinishDataSearch)
-def finish_data_search(txn: Txn, command: FinishDataSearch) -> Done:
-    txn.set_cluster(msgspec.structs.replace(txn.cluster, awaits_data_search=False))
-    return Done("cluster", 0)
 
 
 @handles(ForgetVolume)
@@ -440,7 +403,5 @@ def mark_host_down(txn: Txn, command: MarkHostDown) -> Done:
 @handles(MarkHostUp)
 def mark_host_up(txn: Txn, command: MarkHostUp) -> Done:
     row = live_host(txn, command.id)
-    if txn.feature_level >= 5:
-        row = msgspec.structs.replace(row, may_run_leftovers=True, returned_at=txn.at)
-    txn.put(msgspec.structs.replace(row, up=True))
+    txn.put(msgspec.structs.replace(row, up=True, may_run_leftovers=True, returned_at=txn.at))
     return Done("host", row.id)

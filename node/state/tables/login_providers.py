@@ -99,8 +99,7 @@ def disable_provider(txn: Txn, command: DisableProvider) -> Done:
     """Turn the active provider back into the draft, leaving only logins with local passwords; refused if none works."""
     if (row := active_provider(txn)) is None:
         raise RefusedError("Conflict", "no provider is on: see `node access-control status`")
-    if txn.feature_level >= 5:
-        check_local_administrator(txn.view())
+    check_local_administrator(txn.view())
     retire_provider(txn)
     txn.set_setting(PROVIDER_SETTING, LOCAL_AUTH)
     return Done("loginProvider", row.id)

@@ -221,7 +221,7 @@ def change_member(txn: Txn, command: ChangeMember) -> Done:
         )
     if not any(member.role == "owner" for member in wanted):
         advice = "make another member one first"
-        if not rows and txn.feature_level >= 5:
+        if not rows:
             advice = "run `node access-control enable`, or add an owner first"
         raise RefusedError("Conflict", f"the environment needs an owner: {advice}", "role")
     for row in rows:

@@ -44,7 +44,7 @@ def create_pull_task(txn: Txn, command: CreatePullTask) -> Done:
         if host.environment_id == command.environment_id
         and host.state == "active"
         and host.up
-        and allows_host(command.labels, host.rule_labels, trims=txn.feature_level >= 5)
+        and allows_host(command.labels, host.rule_labels)
     )
     row = txn.new_row(PullTask, command, hosts=hosts, finished=None if hosts else txn.at)
     txn.put(row)

@@ -53,9 +53,9 @@ SETTINGS = tuple(name for name in ServiceChange.__struct_fields__ if name not in
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def supports_releases(state: State, services: int) -> bool:
+def supports_releases(services: int) -> bool:
     """Return whether a stack with this number of services can have releases."""
-    return state.feature_level >= c.DeployRelease.SINCE and services <= MAX_SERVICES
+    return services <= MAX_SERVICES
 
 
 def services_of(tables: Txn | State, stack: Stack) -> dict[int, Service]:

@@ -152,18 +152,16 @@ def check_mounts(launch: LaunchConfig) -> None:
     """Raise RefusedError if the secret mounts are too many, collide with other mounts, or have invalid fields."""
     if len(launch.secrets) > MAX_MOUNTS:
         raise RefusedError("MaxLimitExceeded", f"a container has at most {MAX_MOUNTS} secrets", "secrets")
-    mounted = [mount for mount in launch.secrets if mount.kind != "seed"]
     volumes = (posixpath.normpath(volume.split(":")[:2][-1]) for volume in launch.data_volumes)
-    places = [
-        f"{path}/" for path in ("/etc/resolv.conf", *volumes, *launch.tmpfs, *(mount.target for mount in mounted))
-    ]
+    targets = (mount.target for mount in launch.secrets)
+    places = [f"{path}/" for path in ("/etc/resolv.conf", *volumes, *launch.tmpfs, *targets)]
     for mount in launch.secrets:
         _check_mount(mount)
         if mount.is_from_project:
             uses = places.count(f"{mount.target}/") - bool(launch.volume_at(mount.target))
         else:
             uses = sum(place.startswith(f"{mount.target}/") for place in places)
-        if mount.kind != "seed" and uses > 1:
+        if uses > 1:
             message = f"something else is mounted at or below {mount.target[:80]}: give {mount.name} another target"
             raise RefusedError("NotUnique", message, "secrets")
 

@@ -161,8 +161,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         check_scale(command.scale)
         check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
         check_unit(command.name, launch, sidekicks)
-        if txn.feature_level >= 5:
-            check_providers(command.name, launch, sidekicks)
+        check_providers(command.name, launch, sidekicks)
         for each in sidekicks:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
         launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
@@ -213,8 +212,7 @@ def check_published(txn: Txn, launch: LaunchConfig, environment_id: int) -> None
     An address is unknown if the environment has hosts and none of them has that address.
     """
     check_dns_port(launch)
-    if txn.feature_level >= 5:
-        check_metadata_address(launch)
+    check_metadata_address(launch)
     binds = {spec.bind for spec in wanted_ports(launch) if spec.bind}
     if not binds:
         return
@@ -318,7 +316,7 @@ def _with_checked_schedule(txn: Txn, before: Service, after: Service) -> Service
 
 def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
     """Apply the single-writer rule to a change of scale, and remember if the service has had several writers."""
-    if txn.feature_level < 5 or after.scale == before.scale:
+    if after.scale == before.scale:
         return after
     shared, stack = shared_folders(txn.settings), txn.table(Stack)[before.stack_id].name
     check_single_writer(before, after.scale, shared, stack=stack)
@@ -363,7 +361,7 @@ def _release_jobs(txn: Txn, service: Service) -> None:
 def activate_service(txn: Txn, command: ActivateService) -> Done:
     row = changeable_service(txn, command.id)
     done = transition_service(txn, row, "activate")
-    if txn.feature_level >= 5 and not command.skips_ended_jobs:
+    if not command.skips_ended_jobs:
         _release_jobs(txn, row)
     return done
 

@@ -56,7 +56,7 @@ def live_stack(txn: Txn, stack_id: int) -> Stack:
 def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 0) -> None:
     check_name(name, "stack")
     holder = txn.named.stacks.get((environment_id, lowercase(name)))
-    if holder is None and txn.feature_level >= 5 and lowercase(name) in RESERVED_STACK_NAMES:
+    if holder is None and lowercase(name) in RESERVED_STACK_NAMES:
         detail = f"the services of a stack {name} would hide domains such as example.{lowercase(name)} in DNS"
         raise RefusedError("InvalidOption", f"{detail}: choose another name, such as {name}-1", "name")
     if holder is not None and holder != besides:
@@ -66,11 +66,11 @@ def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 
 
 
 def check_hides_no_domain(txn: Txn, written: Iterable[tuple[object, object]]) -> None:
-    """Raise RefusedError if a service gains a DNS name in a stack, from release 0.4, that is called like `com`.
+    """Raise RefusedError if a service gains a DNS name in a migrated stack that is called like `com`.
 
     `written` has (old, new) rows. The rule is for requesters who cannot become root: others must be able to redeploy.
     """
-    for old, new in written if txn.feature_level >= 5 else ():
+    for old, new in written:
         stack = lowercase(txn.table(Stack)[new.stack_id].name) if isinstance(new, Service) else ""
         if stack in RESERVED_STACK_NAMES and (added := _dns_names(new) - _dns_names(old)):
             message = f"this would hide the domain {min(added)[:MAX_LABEL]}.{stack} in DNS: ask an administrator"

@@ -188,8 +188,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
 def _check_configs(txn: Txn, row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> None:
     check_launches(txn, launches_of(launch, sidekicks), row.environment_id)
     check_unit(row.name, launch, sidekicks)
-    if txn.feature_level >= 5:
-        check_providers(row.name, launch, sidekicks)
+    check_providers(row.name, launch, sidekicks)
     check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=launch))
 
 
@@ -215,7 +214,7 @@ def has_served(txn: Txn, service: Service) -> bool:
 def _confirm_if_serving(txn: Txn, service: Service) -> Service:
     """If an unconfirmed upgrade is complete and serves, remove its old containers and return the service as active."""
     upgrade = service.upgrade
-    if txn.feature_level < 5 or service.state != "upgraded" or upgrade is None or not has_served(txn, service):
+    if service.state != "upgraded" or upgrade is None or not has_served(txn, service):
         return service
     rows = _replicas(txn, service)
     old = [row for row in rows if row.desired != "removed" and not row.sidekick and not upgrade.made(row.create_index)]
@@ -244,22 +243,19 @@ def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool)
     """Record the homes of data that an upgrade begins to track; refuse it, naming all losses, unless `is_confirmed`."""
     rows = txn.allocations.by_service.get(before.id, {}).values()
     losses = [] if is_confirmed else unmounted_data(txn.view(), before, rows, after.launch, after.sidekicks)
-    if txn.feature_level >= 5:
-        data = data_in_use(txn.view(), before, rows, after.launch, after.sidekicks)
-        recorded, given_up = plan_label_removal(txn.view(), txn.allocations, after, data)
-        losses += given_up
-        for host in recorded:
-            txn.put(host)
-        check_requested_host(txn.view(), txn.volume_records, before, after, rows)
-        losses += mode_change_losses(txn.view(), txn.volume_records, before, after, rows)
+    data = data_in_use(txn.view(), before, rows, after.launch, after.sidekicks)
+    recorded, given_up = plan_label_removal(txn.view(), txn.allocations, after, data)
+    losses += given_up
+    for host in recorded:
+        txn.put(host)
+    check_requested_host(txn.view(), txn.volume_records, before, after, rows)
+    losses += mode_change_losses(txn.view(), txn.volume_records, before, after, rows)
     if losses and not is_confirmed:
         raise RefusedError("InvalidOption", "; ".join(losses), "abandonData")
 
 
 def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
     """Apply the single-writer rule to an upgrade, and return `before`; its earlier replicas do not excuse new data."""
-    if txn.feature_level < 5:
-        return before
     shared, stack = shared_folders(txn.settings), txn.table(Stack)[before.stack_id].name
     check_upgraded_writers(before, after, shared, stack=stack)
     if before.had_several_writers and newly_contested_volume(before, after, shared, stack=stack):
@@ -324,11 +320,11 @@ def _serves(txn: Txn, rows: list[Container]) -> bool:
 def _is_between_crashes(txn: Txn, row: Container) -> bool:
     """Whether a container runs only because it has just been restarted after a crash."""
     has_crashed = row.seen.status == "running" and row.seen.starts > row.restarts_wanted + 1
-    return txn.feature_level >= 5 and has_crashed and txn.at - (row.seen.started or 0) < RELAPSE_MS
+    return has_crashed and txn.at - (row.seen.started or 0) < RELAPSE_MS
 
 
 def _may_overlap(txn: Txn, service: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> bool:
-    return may_overlap(txn.allocations.by_service.get(service.id, {}).values(), launch, sidekicks, txn.feature_level)
+    return may_overlap(txn.allocations.by_service.get(service.id, {}).values(), launch, sidekicks)
 
 
 def _abandon_rollback(txn: Txn, service: Service) -> Service:
@@ -390,10 +386,9 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if STATE_TRAITS[successor.state].upgrades or not STATE_TRAITS[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
-    check_successor(row, successor, txn.feature_level)
-    if txn.feature_level >= 5:
-        stack = txn.table(Stack)[successor.stack_id].name
-        check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale", stack=stack)
+    check_successor(row, successor)
+    stack = txn.table(Stack)[successor.stack_id].name
+    check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale", stack=stack)
     done = transition_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,
@@ -527,7 +522,7 @@ class DataLosses:
         try:
             yield
         except RefusedError as error:
-            if self._txn.feature_level >= 5 and error.refused.field == "abandonData":
+            if error.refused.field == "abandonData":
                 self._messages.append(error.refused.message)
             elif self._messages:
                 self._messages.append(f"correct this before you confirm: {error.refused.message}")
@@ -572,7 +567,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
 def _confirm_stack_if_serving(txn: Txn, stack: Stack) -> Stack:
     """Confirm the stack's last upgrade if it serves, so that files and services keep the same rollback target."""
     rows = [row for row in txn.table(Service).values() if row.stack_id == stack.id and row.upgrade is not None]
-    if txn.feature_level < 5 or not all(row.state == "upgraded" and has_served(txn, row) for row in rows):
+    if not all(row.state == "upgraded" and has_served(txn, row) for row in rows):
         return stack
     for row in sorted(rows, key=lambda row: row.id):
         txn.put(_confirm_if_serving(txn, row))

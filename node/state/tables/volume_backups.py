@@ -76,7 +76,7 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
     _check_volumes(txn, command, host)
     if command.dead_host_id:
         _check_rescue(txn, command, host)
-    elif command.operation == "restore" and txn.feature_level >= 5:
+    elif command.operation == "restore":
         _check_home(txn, command, host)
     for row in txn.table(VolumeTask).values():
         # Idempotent, so that an interrupted CLI call that is run again attaches to its existing task.
@@ -90,7 +90,7 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
 
 def _is_pending(txn: Txn, row: VolumeTask) -> bool:
     """Whether a task can still fulfil a new request.  A backup that has begun may lack what was written since."""
-    has_begun = row.operation == "backup" and row.started is not None and txn.feature_level >= 5
+    has_begun = row.operation == "backup" and row.started is not None
     return row.finished is None and not has_begun
 
 
@@ -119,10 +119,9 @@ def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> No
 
 
 def _check_volumes(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
-    claimant = host if txn.feature_level >= 5 else replace(host, volume_moves=())  # In 0.4 only holds count.
     for each in command.volumes:
         _check_volume(txn, command, each)
-        check_unclaimed(claimant, [each.name], "restore" if command.operation == "restore" else "backup")
+        check_unclaimed(host, [each.name], "restore" if command.operation == "restore" else "backup")
     if command.operation == "restore":
         check_room(txn.view(), txn.allocations, host, (each.name for each in command.volumes if not each.path))
 
@@ -148,7 +147,7 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     if dead.up or command.operation != "restore":
         way = "see `node volume move`; if it has only just died, try again in a moment"
         raise RefusedError("Conflict", f"{dead.name} is up, and has newer data than a backup: {way}")
-    if txn.feature_level >= 5 and txn.cluster.is_paused and not dead.is_placeholder:
+    if txn.cluster.is_paused and not dead.is_placeholder:
         advice = f"first run `node backup resume`, with `--without {dead.name}` if that host is off"
         raise RefusedError("Conflict", f"no host is removed while the restored cluster is paused: {advice}")
     if host.state != "active":
@@ -160,12 +159,12 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     if left and not command.lose_data:
         lost = ", ".join(describe_data(view, left)[:MAX_NAMED])
         raise RefusedError("Conflict", f"only {dead.name} has {lost}: to give that up, add loseData=true")
-    for service_id in sorted({each.service_id for each in command.volumes}) if txn.feature_level >= 5 else ():
+    for service_id in sorted({each.service_id for each in command.volumes}):
         service = txn.table(Service).get(service_id)
         if service is None or service.removed is not None:
             continue
         labels = repinned_launch(service.launch, dead, host).labels
-        if not allows_host(labels, host.rule_labels, trims=txn.feature_level >= 5):
+        if not allows_host(labels, host.rule_labels):
             advice = "choose another host, or label this one with `node host label`"
             raise RefusedError("Conflict", f"the scheduling rules of {service.name} exclude {host.name}: {advice}")
 
@@ -226,7 +225,7 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     dead = txn.table(Host).get(row.dead_host_id)
     if state == "running" and row.is_replacing:
         message = row.message  # An earlier report has come late.
-    if state == "done" and (why := why_rescue_fails(row, host, dead, txn.feature_level)):
+    if state == "done" and (why := why_rescue_fails(row, host, dead)):
         state, message = "failed", why[:MAX_MESSAGE_CHARS]
     elif state == "done" and row.operation == "restore":
         outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
@@ -235,7 +234,7 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
             rows, names = txn.allocations.rows_on_host.get(dead.id, {}).values(), (each.name for each in row.volumes)
             txn.put(inherit_users(txn.view(), txn.table(Host)[host.id], dead, rows, names))
             remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
-            for service in list(repinned_services(txn, dead, host)) if txn.feature_level >= 5 else ():
+            for service in list(repinned_services(txn, dead, host)):
                 txn.put(service)
     if row.operation == "check" and state != "running":
         record_check(txn, row, (message or "no reason is known") if state == "failed" else "")
@@ -246,17 +245,15 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     return Done("volumeTask", row.id)
 
 
-def why_rescue_fails(task: VolumeTask, host: Host, dead: Host | None, feature_level: int = 5) -> str | None:
+def why_rescue_fails(task: VolumeTask, host: Host, dead: Host | None) -> str | None:
     """Return an error message if `task` is a rescue to `host`, and the `dead` host has not stayed down meanwhile.
 
     A host that was back for a while may have newer data, or have moved its volumes to a third host.
     """
     is_down = dead is not None and not dead.up and dead.removed is None
-    was_back = dead is not None and feature_level >= 5 and (dead.since or 0) > task.created
+    was_back = dead is not None and (dead.since or 0) > task.created
     if not task.dead_host_id or (is_down and not was_back):
         return None
-    if feature_level < 5:  # Replicas of all releases must store the same message.
-        return f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
     unused = f"{host.name} keeps unused copies of {abbreviate([each.title for each in task.volumes], MAX_NAMED)}"
     if dead is None or dead.removed is not None:
         advice = (
@@ -271,10 +268,9 @@ def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
     """Return `host` as the home of `volumes`, so that their containers are scheduled there."""
     exists = partial(service_exists, txn.view())
     known = {each.name for each in data_on_host(txn.view(), host.id)}
-    if txn.feature_level >= 5:
-        rows = txn.allocations.rows_on_host.get(host.id, {}).values()
-        unwritten = read_globally(txn.view(), host, rows, {each.name for each in volumes if not each.path})
-        host, known = without_volumes(host, unwritten), known - unwritten
+    rows = txn.allocations.rows_on_host.get(host.id, {}).values()
+    unwritten = read_globally(txn.view(), host, rows, {each.name for each in volumes if not each.path})
+    host, known = without_volumes(host, unwritten), known - unwritten
     new = [each for each in volumes if each.name not in known]
     named = (*host.volumes, *((each.name, each.service_id) for each in new if not each.path))
     slots = tuple(
@@ -289,4 +285,4 @@ def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
         for each in new
         if each.path and exists(each.service_id)
     )
-    return with_slot_volumes(with_records(txn.view(), host, named), slots, exists, txn.feature_level)
+    return with_slot_volumes(with_records(host, named), slots, exists)

@@ -6,13 +6,11 @@ marks the source's copy as outdated. The leader then schedules replacements as u
 does the work between the steps.
 """
 
-from collections import defaultdict
-from collections.abc import Iterator, Mapping
-from itertools import groupby, islice
+from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVolumeMove, SuspendMoveLabels
+from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVolumeMove
 from node.model import Container, Done, Hold, Host, RefusedError, Service, VolumeMove, VolumeTask
 from node.state.handlers import handles
 from node.state.jobs import without_host
@@ -27,7 +25,6 @@ from node.state.resources.migration_groups import (
 from node.state.resources.volume_claims import check_unclaimed
 from node.state.resources.volume_copies import inherit_users
 from node.state.resources.volume_limits import check_room
-from node.state.rules.disposable_providers import suspended_providers, with_suspended_labels
 from node.state.rules.single_writer import with_slot_of
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
@@ -37,8 +34,6 @@ MAX_MOVES = 32
 MAX_ERROR = 500
 """Length at which the error message of a failed move is cut, in characters."""
 _PREVIOUS_STEP = {"copying": "waiting", "stopping": "copying", "done": "stopping"}
-SUSPENSION_BATCH = 100
-"""Maximum number of containers that one SuspendMoveLabels changes."""
 
 
 def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
@@ -54,27 +49,9 @@ def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...
     if group is None:
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
     check_movable(group, services, txn.settings)
-    check_target(source, target, group, rows.get(target.id, {}).values(), txn.feature_level)
+    check_target(source, target, group, rows.get(target.id, {}).values())
     check_room(txn.view(), txn.allocations, target, volumes)
-    if txn.feature_level < 5:
-        _check_no_task_at_level_4(txn, source, target, volumes)
     return group
-
-
-def _check_no_task_at_level_4(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...]) -> None:
-    """Release 0.4 lets a task begin during a move, and so must look for tasks at each step."""
-    for task in txn.table(VolumeTask).values():
-        is_near = task.finished is None and task.host_id in (source.id, target.id)
-        if is_near and any(each.name in volumes for each in task.volumes):
-            raise RefusedError("Conflict", f"a {task.operation} of these volumes is not over: see `node volume tasks`")
-
-
-def _check_unclaimed_at_level_4(source: Host, target: Host, names: set[str]) -> None:
-    """Replicas store refusals, so these are in the words of release 0.4."""
-    busy = [each.volumes for each in source.volume_moves if each.is_open]
-    if any(map(names.intersection, busy + [each.volumes for each in source.holds + target.holds])):
-        message = "these volumes are being moved, or the rest of a move is being deleted: see `node volume moves`"
-        raise RefusedError("Conflict", message)
 
 
 @handles(MoveVolume)
@@ -83,8 +60,6 @@ def move_volume(txn: Txn, command: MoveVolume) -> Done:
     source, target = live_host(txn, command.host_id), live_host(txn, command.target_id)
     names = set(_checked_group(txn, source, target, command.volumes).volumes)
     waiting = [each for each in source.volume_moves if each.is_open]
-    if txn.feature_level < 5:
-        _check_unclaimed_at_level_4(source, target, names)
     if any(each.uuid == command.uuid for host in txn.table(Host).values() for each in host.volume_moves):
         raise RefusedError("NotUnique", "a move has this uuid already: draw another", "uuid")
     check_unclaimed(source, names, "move", txn.table(VolumeTask).values())
@@ -168,7 +143,7 @@ def _hand_over(txn: Txn, source: Host, target: Host, group: MigrationGroup) -> H
     for row in group.rows:
         txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
         source = with_slot_of(txn.view(), source, row)
-    emptied, target = after_move(source, target, group, txn.at, txn.feature_level)
+    emptied, target = after_move(source, target, group, txn.at)
     txn.put(inherit_users(txn.view(), target, source, group.rows, group.volumes))
     return emptied
 
@@ -188,30 +163,3 @@ def release_volumes(txn: Txn, command: ReleaseVolumes) -> Done:
         raise RefusedError("Conflict", "that move is not over")
     txn.put(replace(host, holds=tuple(each for each in host.holds if each.owner != command.uuid)))
     return Done("host", host.id)
-
-
-@handles(SuspendMoveLabels)
-def suspend_move_labels(txn: Txn, command: SuspendMoveLabels) -> Done:
-    """Suspend the labels of a service's providers that lack consent, without replacing any container.
-
-    The service's own row changes after its last container, so the planner repeats the command until then.
-    """
-    service = txn.table(Service).get(command.id)
-    if service is None or service.removed is not None:
-        raise RefusedError("Conflict", f"service 1s{command.id} has been removed")
-    rows = list(islice(_suspended_containers(txn, service), SUSPENSION_BATCH))
-    for row in rows:
-        txn.put(row)
-    if len(rows) < SUSPENSION_BATCH:
-        txn.put(with_suspended_labels(service))
-    return Done("service", service.id)
-
-
-def _suspended_containers(txn: Txn, service: Service) -> Iterator[Container]:
-    units = defaultdict[str, dict[str, Container]](dict)
-    for _, row in sorted(txn.allocations.by_service.get(service.id, {}).items()):
-        if row.desired != "removed":  # The outdated volumes of a replaced container must not attract its successors.
-            units[row.deployment_unit][row.sidekick] = row
-    for configs, replicas in groupby(units.values(), lambda unit: {name: row.launch for name, row in unit.items()}):
-        launches = suspended_providers(configs)
-        yield from (replace(unit[name], launch=launch) for unit in replicas for name, launch in launches.items())

@@ -80,8 +80,8 @@ def stack_endpoint(name: str) -> str:
 
 
 def requested_domains(row: Service | Container) -> set[str]:
-    """Return the domains that a row has or waits for. The result must not depend on the feature level."""
-    names = {each.name for each in read_labels(row.launch, feature_level=4).domains}
+    """Return the domains that a row has or waits for."""
+    names = {each.name for each in read_labels(row.launch).domains}
     if isinstance(row, Service):
         names.update((each.name for each in (*row.domains, *row.label_domains)), row.refused_names)
     return names

@@ -2,9 +2,6 @@
 
 A router with an unknown option may require authentication, so it is not published. Neither are the service's other
 routers for the same host name, since they would let its requests through.
-
-All hosts must compute and store the same result. A change here therefore needs a new feature level, the version that
-the cluster enables once every host is upgraded.
 """
 
 import re
@@ -48,14 +45,14 @@ def is_traefik(launch: LaunchConfig) -> bool:
     return "traefik" in launch.image_uuid and re.split("[:@]", launch.image.rpartition("/")[2])[0] == "traefik"
 
 
-def read_labels(launch: LaunchConfig, feature_level: int = 5) -> LabelDomains:
-    """Return the domains that Traefik's labels stand for. Below feature level 5, no middleware is understood."""
+def read_labels(launch: LaunchConfig) -> LabelDomains:
+    """Return the domains that Traefik's labels stand for."""
     labels = tuple((lowercase(key), value) for key, value in launch.labels.items() if lowercase(key[:8]) == "traefik.")
-    return _read(labels, single_port(launch), feature_level >= 5) if labels else LabelDomains()
+    return _read(labels, single_port(launch)) if labels else LabelDomains()
 
 
 @lru_cache(maxsize=1024)
-def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None, reads_middlewares: bool) -> LabelDomains:
+def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None) -> LabelDomains:
     labels = dict(sorted(pairs))
     if lowercase(labels.get("traefik.enable", "")) in ("false", "f", "0"):
         return LabelDomains()
@@ -74,7 +71,7 @@ def _read(pairs: tuple[tuple[str, str], ...], exposed: int | None, reads_middlew
             matches = _parse_rule(router.get("rule", ""))
             if not _only_redirects(router, middlewares):
                 used = _names(router.get("middlewares", ""))
-                if reads_middlewares and middlewares.keys() >= set(used):
+                if middlewares.keys() >= set(used):
                     router.pop("middlewares", None)
                 _check_options(router)
                 own = _domains(matches, _port_of(router, services, exposed), [middlewares[each] for each in used])

@@ -1,7 +1,6 @@
 """Translates Traefik's middlewares into the options of a domain.
 
-Any setting without an equivalent raises ValueError, so that its router stays unpublished. As in `traefik`, a change
-here needs a new feature level.
+Any setting without an equivalent raises ValueError, so that its router stays unpublished.
 """
 
 import re

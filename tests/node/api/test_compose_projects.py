@@ -192,9 +192,3 @@ async def test_silent_host_refuses_a_database_whose_image_declares_no_volume() -
     del site.engines[node_id(3)]
     body = STACK | {"dockerCompose": FILE.replace("store", "postgres")}
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == 409
-
-
-async def test_project_is_found_before_the_feature_level_has_risen() -> None:
-    site = site_with(ANONYMOUS)
-    site.replica.restore(replace(site.replica.state, feature_level=4))
-    assert (await site.client.post(f"{PROJECT}/environments", STACK)).status == 409

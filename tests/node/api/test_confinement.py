@@ -1,7 +1,6 @@
 """Without the switch for host privileges, an environment is a boundary for its owners, members and keys."""
 
 from collections.abc import Iterator
-from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -49,10 +48,9 @@ def site(built_site: Site) -> Site:
     return built_site
 
 
-@pytest.mark.parametrize(("level", "is_confined"), [(4, False), (5, True)])
-def test_new_environments_are_confined_once_all_hosts_know_the_switch(level: int, is_confined: bool) -> None:
-    state = done(found(feature_level=level), c.CreateEnvironment(uuid="new", name="new"))
-    assert [row.is_confined for row in state.environments.values()] == [is_confined] * 2
+def test_new_environments_are_confined() -> None:
+    state = done(found(), c.CreateEnvironment(uuid="new", name="new"))
+    assert [row.is_confined for row in state.environments.values()] == [True] * 2
 
 
 WAYS_TO_A_HOST: tuple[tuple[str, str, Any], ...] = (
@@ -92,13 +90,12 @@ async def test_log_rotation_needs_no_driver(site: Site, more: dict[str, str], st
     assert (await site.ask("POST", "containers", {**PLAIN, "logConfig": {"config": options}})).status == status
 
 
-@pytest.mark.parametrize("level", [4, 5])
-def test_log_rotation_without_a_driver_is_a_privilege_until_the_upgrade_is_finished(level: int) -> None:
+def test_log_rotation_without_a_driver_is_no_privilege() -> None:
     create = c.CreateContainer(uuid="a", name="a", environment_id=5, launch=launch(log_options={"max-size": "10m"}))
-    replica = FakeReplica(done(found(feature_level=level), create))
+    replica = FakeReplica(done(found(), create))
     for command in (replace(create, uuid="b", name="b"), c.SetContainerDesired(id=1, desired="removed", why="")):
-        with pytest.raises(RefusedError, match="privileges on") if level == 4 else nullcontext():
-            replica.apply(replace(command, is_restricted=True))
+        replica.apply(replace(command, is_restricted=True))
+    assert [row.desired for row in replica.state.containers.values()] == ["removed", "running"]
 
 
 async def test_members_deploy_build_publish_and_back_up_without_the_switch(site: Site) -> None:
@@ -315,8 +312,6 @@ async def test_nobody_publishes_where_dns_and_metadata_listen(site: Site, port: 
     ):
         answer = await site.ask("POST", what, body)
         assert (answer.status, "metadata" in answer.body.get("detail", "")) == (422, True), body
-    site.world.replica.restore(replace(site.start, feature_level=4))
-    assert (await site.ask("POST", "containers", config)).status == 201
 
 
 async def test_only_administrators_rename_an_environment(site):

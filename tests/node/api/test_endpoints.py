@@ -128,15 +128,6 @@ async def test_balancer_cannot_freeze_another_environment(site: Site) -> None:
     assert (await change(site, await deploy(site, PORT))).status == 200
 
 
-@pytest.mark.parametrize("site", ["restricted"], indirect=True)
-@pytest.mark.parametrize("user", [OWN, "oidc"])
-async def test_endpoints_are_ignored_at_level_4(site: Site, user: str) -> None:
-    await rely_on(site, "localhost:5000", user)
-    url, replica = await deploy(site, PORT), site.world.replica
-    replica.restore(replace(replica.state, feature_level=4))
-    assert (await change(site, url)).status == 200
-
-
 async def test_restricted_member_takes_no_requests_from_a_protected_wildcard_or_the_api_domain() -> None:
     world = (await Site().build()).world
     restricted = next(each.client for each in world.callers if each.name == "restricted")

@@ -10,7 +10,7 @@ from node import commands as c
 from node.api.existing_volumes import MAX_LABEL_REMOVALS
 from node.capabilities.volumes.inventory import MAX_VOLUMES, VolumeInventory
 from node.engine.memory import MemoryEngine
-from node.model import State
+from node.model import Sidekick, State
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import EngineVolume
 from node.state.resources.volumes import SHARED_SETTING
@@ -18,7 +18,7 @@ from node.state.rules.affinity import HOST_LABEL, pinned_to
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import done, grown, node_id, with_service, with_stack
+from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.api.client import Answer, Client
 from tests.node.plan.leader.placement.test_volume_homes import after, having, hosts
 
@@ -319,15 +319,12 @@ async def test_database_may_not_keep_its_data_below_a_mounted_system_folder(
     assert (answer.status, is_named) == ((422, True) if refused_folder else (201, False))
 
 
-@pytest.mark.parametrize(("level", "is_confirmed", "status"), [(4, False, 422), (4, True, 202), (5, False, 202)])
-async def test_removal_of_the_move_label_asks_while_no_home_can_be_recorded(
-    level: int, is_confirmed: bool, status: int
-) -> None:
-    site = Site(state=with_stack(grown(3, feature_level=level)))
+async def test_removal_of_the_move_label_needs_no_confirmation() -> None:
+    site = Site(state=with_stack(grown(3)))
     await site.create(labels={"corral.move": "always"})
     site = Site(state=after(site.replica.state))
-    body = {"inServiceStrategy": {"launchConfig": LAUNCH, "abandonData": is_confirmed}}
-    assert (await site.client.post(f"{PROJECT}/services/1s1?action=upgrade", body)).status == status
+    body = {"inServiceStrategy": {"launchConfig": LAUNCH}}
+    assert (await site.client.post(f"{PROJECT}/services/1s1?action=upgrade", body)).status == 202
 
 
 @pytest.mark.parametrize(("count", "code"), [(MAX_LABEL_REMOVALS, None), (MAX_LABEL_REMOVALS + 1, "MaxLimitExceeded")])
@@ -339,9 +336,8 @@ async def test_removals_of_the_move_label_in_one_command_are_bounded(count: int,
     assert (await site.client.post(f"{PROJECT}/environments/1e2?action=upgrade", body)).body.get("code") == code
 
 
-@pytest.mark.parametrize("level", [4, 5])
-async def test_question_about_the_move_label_hides_no_other_loss(level: int) -> None:
-    site = Site(state=with_stack(grown(3, feature_level=level)))
+async def test_question_about_the_move_label_hides_no_other_loss() -> None:
+    site = Site(state=with_stack(grown(3)))
     text = "a: {image: a, volumes: ['cache:/v'], labels: [corral.move=always]}\nb: {image: a, volumes: ['orders:/v']}"
     await site.client.post(f"{PROJECT}/environments", {"name": "two", "dockerCompose": text, "startOnCreate": True})
     site, body = Site(state=after(site.replica.state)), {"dockerCompose": "a: {image: a}\nb: {image: a}"}
@@ -465,3 +461,14 @@ async def test_only_a_pin_excuses_a_silent_host(labels: dict[str, str], status: 
     site.replica.apply(c.UpdateHost(id=3, labels={"a": "b"}))
     del site.engines[node_id(2)]
     assert (await site.create(labels=labels, dataVolumes=["db:/data", "log:/log:ro"])).status == status
+
+
+@pytest.mark.parametrize("is_labelled", [False, True])
+async def test_label_of_a_sidekick_lets_no_two_writers_overlap(is_labelled: bool) -> None:
+    labels = {"corral.start_first": "always"}
+    config, helper = launch(data_volumes=("db:/data",)), Sidekick(name="helper", launch=launch(labels=labels))
+    site = Site(state=after(with_service(with_stack(grown()), scale=1, launch=config, sidekicks=(helper,))))
+    strategy = {"launchConfig": LAUNCH | {"labels": labels if is_labelled else {}}, "startFirst": True}
+    await site.client.post(f"{PROJECT}/services/1s1?action=upgrade", {"inServiceStrategy": strategy})
+    assert (begun := site.replica.state.services[1].upgrade) is not None
+    assert begun.start_first == is_labelled

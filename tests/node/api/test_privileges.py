@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from node.commands import PlaceContainer, Placement
-from node.model import DeviceRequest, LaunchConfig, SecretMount, Ulimit, VolumeOptions
+from node.model import DeviceRequest, LaunchConfig, Ulimit, VolumeOptions
 from node.state.rules.privileges import host_privileges
 from tests.node.api.resources.test_methods import report
 from tests.node.api.world import Caller, World
@@ -59,7 +59,6 @@ JUDGED: dict[str, Any] = {
     "cgroup_parent": "system.slice",
     "runtime": "nvidia",
     "device_requests": (DeviceRequest(capabilities=("gpu",)),),
-    "secrets": (SecretMount("key", "/root/.ssh", kind="seed"),),
     "oom_kill_disable": True,
     "oom_score_adj": -1,
     "device_cgroup_rules": ("b 8:* rwm",),
@@ -67,6 +66,7 @@ JUDGED: dict[str, Any] = {
 }
 """Fields of a launch config that can give privileges on the host, each with a value that does."""
 UNPRIVILEGED = {
+    "secrets": "they are mounted read-only, from memory or into named volumes",
     "is_balancer": "no client sets it, and balancers are protected as such",
     "is_system": "no client sets it, and all that have it are on the network of their host",
     "image_uuid": "an image says nothing that a launch config could not",

@@ -7,8 +7,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.state_machine import StateMachine
-from node.model import Confinement, Done, ImageBuild, Refused
-from node.state.apply import apply
+from node.model import Confinement, ImageBuild
 from tests.fakes.states import launch
 from tests.node.api.client import make_service
 from tests.node.api.test_key_limits import use_new_key
@@ -127,16 +126,16 @@ def service(site, name):
     )
 
 
-def test_leader_keeps_the_command_out_of_the_log_and_old_entries_keep_their_results(site):
+def test_leader_keeps_the_command_out_of_the_log(site):
     machine = StateMachine(CrashLoopGuard(), cut=list, on_result=lambda *_: None, on_progress=lambda: None)
     machine.install(1, site.start)
     theirs, own = service(site, "shop_admin_db"), service(site, "shop_new")
     verdicts = machine.validate(
-        {"a": theirs, "b": c.Batch(commands=(theirs,)), "c": own}, site.start.last_at, leads=True
+        {"a": theirs, "b": c.Batch(commands=(theirs,)), "c": service(site, "cache"), "d": own},
+        site.start.last_at,
+        leads=True,
     )
-    assert ([verdicts[each].code for each in "ab"], verdicts["c"]) == (["Forbidden"] * 2, own)
-    results = [apply(site.start, each, at=site.start.last_at).result for each in (theirs, service(site, "cache"))]
-    assert list(map(type, results)) == [Done, Refused]
+    assert ([verdicts[each].code for each in "abc"], verdicts["d"]) == (["Forbidden"] * 3, own)
 
 
 def test_command_that_another_rule_refuses_stays_out_too_since_it_might_succeed_unchecked(site):

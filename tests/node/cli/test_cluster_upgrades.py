@@ -34,5 +34,4 @@ def test_hosts_that_are_left_are_named_with_their_command(served: Served, typed:
     served.replica.apply(c.EndClusterUpgrade(number=1))
     result = typed("upgrade")
     assert (result.code, "h1: it runs from the .deb: `apt install" in result.out) == (0, True)
-    assert "held while an upgrade can be rolled back" in typed("status").out
     assert typed("upgrade", "--finish", "--json").json["state"] == "finished"

@@ -11,7 +11,7 @@ from node.cli.commands.volume_backups import (
 )
 from node.cli.errors import CliError
 
-DB = {"volume": "db", "host": "h2"}
+DB = {"volume": "db", "host": "h2", "consistencyGroup": "", "writers": []}
 
 
 def test_a_rescue_takes_no_snapshot_of_another_environment_for_a_backup() -> None:
@@ -29,7 +29,7 @@ def test_a_stack_is_backed_up_service_by_service_and_each_volume_once() -> None:
     assert [{name for _, name in each} for each in groups] == [{"data", "wal", "old"}, {"up"}]
 
 
-GROUP = [{"volume": name, "host": "h1", "consistencyGroup": "db"} for name in ("data", "log")]
+GROUP = [{"volume": name, "host": "h1", "consistencyGroup": "db", "writers": []} for name in ("data", "log")]
 SNAPSHOTS = [
     {"id": f"{name}{at}", "volume": name, "backup": str(at), "time": at, "host": "h1", "environment": "ours"}
     for name, at in (("data", 1), ("log", 1), ("data", 2), ("log", 2), ("data", 3))

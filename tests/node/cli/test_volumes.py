@@ -5,18 +5,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node import commands as c
 from node.model.volume_backups import LOCKED
 from node.ports import EngineVolume
 from node.state.rules.affinity import HOST_LABEL, ON_HOST
-from node.state.rules.untracked_data import why_data_holds_level
-from node.steps import finish
 from tests.fakes.sealed import give_key
-from tests.fakes.states import with_service, with_stack
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.plan.leader.placement.test_volume_homes import after, having, written
-from tests.node.state.rules.test_disposable_providers import WRITER, provider
+from tests.node.plan.leader.placement.test_volume_homes import written
 
 
 @pytest.fixture
@@ -178,30 +173,3 @@ def test_move_cancels_a_backup_that_waits_for_a_lock_unless_a_user_asked_for_it(
     said = db("volume", "move", "data", "h2", "--yes", "--wait-timeout", "1").err
     assert ("1vt1 is canceled" if is_scheduled else "is locked, see `node volume cancel 1vt1`") in said
     assert len(db("volume", "moves", "--json").json) == is_scheduled
-
-
-@pytest.mark.parametrize("name", ["data", "/srv/data"])
-def test_earlier_copy_that_holds_back_the_level_is_removed_only_by_name(
-    typed: Typed, served: Served, name: str
-) -> None:
-    writer, mounts = replace(WRITER, valid_host_ids=(2,)), (f"{name}:/data",)
-    state = with_stack(replace(served.replica.state, feature_level=4))
-    state = after(with_service(state, launch=writer, sidekicks=provider("always", mounts), scale=1))
-    served.replica.restore(replace(state, hosts={**state.hosts, 1: replace(state.hosts[1], volumes=((name, 1),))}))
-    served.engine.named_volumes["data"] = EngineVolume("data", name == "data", 2048)
-    assert typed("volume", "prune", "--yes", "--json").json == []
-    assert f"node volume rm h1:{name}" in str(finish(why_data_holds_level(served.replica.state)))
-    assert typed("volume", "rm", f"h1:{name}", "--yes").code == 0
-    assert finish(why_data_holds_level(served.replica.state)) is None
-
-
-def test_earlier_copy_stays_while_another_service_needs_it_for_a_rollback(typed: Typed, served: Served) -> None:
-    state = with_stack(replace(served.replica.state, feature_level=4))
-    state = after(with_service(state, "other", launch=having("data"), scale=1))
-    state = after(state, c.UpgradeService(id=1, launch=having(), abandon_data=True), c.FinishUpgrade(id=1))
-    writer = replace(WRITER, valid_host_ids=(2,))
-    served.replica.restore(after(with_service(state, launch=writer, sidekicks=provider("always"), scale=1)))
-    served.engine.named_volumes["data"] = EngineVolume("data", True, 2048)
-    assert "node volume rm h1:data" in str(finish(why_data_holds_level(served.replica.state)))
-    refused = typed("volume", "rm", "h1:data", "--yes")
-    assert (refused.code, "/other" in refused.err, "data" in served.engine.named_volumes) == (1, True, True)

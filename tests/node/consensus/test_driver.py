@@ -1,7 +1,7 @@
 """The consensus driver on one host: changes are submitted, saved and answered."""
 
 from itertools import pairwise
-from typing import Annotated, Any
+from typing import Any
 from zlib import crc32
 
 import msgspec
@@ -14,7 +14,6 @@ from node.commands import (
     Proposal,
     RaiseFeatureLevel,
     RemoveHost,
-    ReportHost,
     UpdateStack,
     encode_command,
     encode_proposal,
@@ -25,12 +24,10 @@ from node.consensus.driver import Consensus
 from node.consensus.keepalives import DISK_TIMEOUT
 from node.consensus.proposals import MAX_PROPOSED_BYTES, SUBMIT
 from node.consensus.snapshots import EVERY_BYTES
-from node.model import DEFAULT_ENVIRONMENT_ID, Change, HostFacts, RefusedError, State, history_id
-from node.model.features import Since
+from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
 from node.peers.rpc import PeerCaller
 from node.ports import OutcomeUnknown, Unavailable
 from node.state import encode_state, state_digest
-from node.state.handlers import HANDLERS
 from node.store.errors import NewerStateError, OldDataError
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, Term
@@ -149,22 +146,6 @@ async def test_submit_refuses_what_hosts_of_earlier_releases_do_not_know(
             await consensus.submit(late)
         await consensus.submit(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(consensus.state.hosts)))
         assert (await consensus.submit(late)).kind == "stack"
-
-
-async def test_report_of_a_host_goes_without_the_fields_that_the_cluster_does_not_know(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
-) -> None:
-    class LaterFacts(HostFacts, frozen=True, kw_only=True):
-        colour: Annotated[str, Since(FEATURE_LEVEL + 1)] = ""
-
-    class LaterReport(ReportHost, frozen=True, kw_only=True, tag="ReportHost"):
-        facts: LaterFacts | None = None
-
-    handlers: dict[Any, Any] = HANDLERS
-    monkeypatch.setitem(handlers, LaterReport, HANDLERS[ReportHost])
-    async with leading_alone() as consensus:
-        await consensus.submit(LaterReport(node=ME, facts=LaterFacts(cpus=7, colour="red")))
-        assert consensus.state.hosts[1].facts.cpus == 7
 
 
 async def test_who_may_not_know_the_clusters_feature_level_refuses_nothing_for_it(

@@ -16,7 +16,6 @@ from node.commands import (
     SetContainerDesired,
     SetServiceState,
     SingleCommand,
-    SuspendMoveLabels,
     UpgradeService,
 )
 from node.consensus.driver import Consensus
@@ -42,10 +41,9 @@ from tests.fakes.consensus import (
     running,
     two_voters,
 )
-from tests.fakes.states import admit, done, grown, launch, node_id, reports
+from tests.fakes.states import admit, grown, launch, node_id, reports
 from tests.node.host.test_agent import until
 from tests.node.plan.host.test_problems import member
-from tests.node.state.rules.test_disposable_providers import RAISE, older_service
 
 
 class Members:
@@ -309,10 +307,3 @@ async def test_long_computation_gives_others_their_turn() -> None:
         nursery.start_soon(watch)
         assert await in_slices(count()) == 7
     assert turns.index(9) > 5, "the other task had all its turns by then"
-
-
-async def test_unchanged_services_are_planned_again_when_the_feature_level_rises(autojump_clock: MockClock) -> None:
-    async with leading_alone() as consensus:
-        loop, state = make_loop(consensus), older_service()
-        assert not (await loop._plan_state(state, ClusterView())).commands
-        assert (await loop._plan_state(done(state, RAISE), ClusterView())).commands == (SuspendMoveLabels(id=1),)

@@ -20,7 +20,6 @@ from node.commands import (
     CreateContainer,
     CreateService,
     CreateStack,
-    DrainHost,
     MarkHostDown,
     RemoveService,
     RestartContainer,
@@ -38,10 +37,9 @@ from node.peers.rpc import PeerCaller
 from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ComposeContainer, ContainerSpec, EngineContainer, EngineError, EngineVolume, Login
-from node.state.rules.unfinished_upgrade import LEFTOVER_ALARM
 from protocol.ids import NodeId
 from protocol.messages import Kind
-from tests.fakes.consensus import ME, founded_disk, leading_alone, now_ms
+from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch
 from tests.sim.cluster_parts import SimDisk
 
@@ -619,17 +617,5 @@ async def test_drain_waits_for_containers_that_were_given_up_during_an_outage(au
         await host.consensus.submit(Batch(commands=outage))
         await trio.sleep(800)
         assert (host.rows(), [each.status for each in host.held()]) == ([], ["running"])
-        assert "docker ps" in str(awaited_host_report(host.consensus.state, host.consensus.state.hosts[1], 0))
-        await until(lambda: not awaited_host_report(host.consensus.state, host.consensus.state.hosts[1], 0), 150)
-
-
-async def test_drained_host_raises_an_alarm_for_leftovers_at_level_4(autojump_clock: MockClock) -> None:
-    async with one_host(disk=founded_disk(feature_level=4)) as host:
-        host.engine.ignores_signals = True
-        await host.create_service(launch=launch(stop_timeout=900))
-        await until(lambda: host.are_running(1))
-        outage = (MarkHostDown(id=1, why=""), RemoveService(id=1), SetContainerDesired(id=1, desired="removed", why=""))
-        await host.consensus.submit(Batch(commands=(*outage, DrainHost(id=1))))
-        await trio.sleep(800)
-        assert (host.consensus.state.feature_level, host.agent.part.alarms()) == (4, (LEFTOVER_ALARM,))
-        await until(lambda: not host.agent.part.alarms(), 150)
+        assert "docker ps" in str(awaited_host_report(host.consensus.state, host.consensus.state.hosts[1]))
+        await until(lambda: not awaited_host_report(host.consensus.state, host.consensus.state.hosts[1]), 150)

@@ -6,7 +6,6 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import cast
 
 import msgpack
 import pytest
@@ -14,10 +13,9 @@ import trio
 
 from node.peers.credentials import server_name, stranger_context
 from node.peers.invalid_input import WARN_INTERVAL, InvalidInput, InvalidInputLog
-from node.peers.rpc import RequestFailedError
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
-from protocol.messages import SINCE, Kind
+from protocol.messages import Kind
 from protocol.wire import MAX_FRAME_BYTES, Frame, FrameReader, encode_frame
 from tests.node.peers.certificates import ca_pem, credentials_of
 from tests.node.peers.test_link import PATIENCE, A, B, Node, pair, until
@@ -97,13 +95,6 @@ async def test_frame_of_a_later_release_is_counted_and_its_connection_goes_on(nu
         assert all(b"kind 200 are not known here" in reply.payload for reply in replies.values())
         assert replies.keys() == answered - {2}, "one way: nobody waits for an answer"
         assert invalid_inputs_of(a).counts == {"kind": 1}
-
-
-async def test_request_that_not_all_hosts_know_is_not_sent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(cast(dict[Kind, int], SINCE), Kind.USAGE, 7)
-    async with pair(tmp_path) as (_, b):
-        with pytest.raises(RequestFailedError, match="feature level 7"):
-            await b.link.request(A, Kind.USAGE, b"", timeout=PATIENCE)
 
 
 async def test_stream_that_ends_within_a_frame_is_counted(tmp_path: Path) -> None:

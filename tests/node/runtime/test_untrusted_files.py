@@ -16,7 +16,7 @@ OWN_FILES = {
     "pulled.py": 1,
     "restarts.py": 2,
     "rsync.py": 1,
-    "secret_folder.py": 4,
+    "secret_folder.py": 3,
     "project_mounts.py": 6,
     "tree_sync.py": 4,
     "build_context.py": 3,

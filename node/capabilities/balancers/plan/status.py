@@ -67,7 +67,7 @@ class BalancerStatus(Counts, frozen=True, kw_only=True):
     services: tuple[BackendCounts, ...] = ()
     """The counters of the services behind HTTP rules. Unlike those of targets, they outlast a service's containers."""
     verdicts: tuple[ConfigVerdict, ...] = ()
-    """At least one for each host that has answered, unless it runs release 0.4."""
+    """At least one for each host that has answered."""
 
 
 def keeps_running(row: Container) -> bool:

@@ -31,7 +31,7 @@ from node.capabilities.volumes.backups.restic import (
 )
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
 from node.capabilities.volumes.foreign import check_foreign_volumes
-from node.capabilities.volumes.plan.backups import safest_mode, volumes_of_other_schedules, why_incomplete
+from node.capabilities.volumes.plan.backups import safest_mode, volumes_of_other_schedules
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, LOCKED, REPLACING
@@ -242,8 +242,6 @@ class VolumeTaskRun:
             await self._forget_temporary()
             for volume, tag in series.items() if self.task.keep else ():
                 await self._forget_old(volume, tag)
-        if why := await in_slices(why_incomplete(self.state, self.task)):  # The snapshots are still better than none.
-            raise EngineError("failed", "; ".join((why, *self._results)))
 
     async def _check_new_writers(self) -> None:
         """Fail the backup if a writer that needs a safer mode has been deployed since the mode was chosen."""

@@ -31,7 +31,7 @@ from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
 from node.state.resources.volumes import is_folder
 from node.state.tables.backup_repositories import repository_of
-from node.state.tables.volume_backups import MAX_MESSAGE_CHARS, why_rescue_fails
+from node.state.tables.volume_backups import MAX_MESSAGE_CHARS
 from protocol.ids import NodeId
 
 SCHEDULE_POLL_INTERVAL = 60.0
@@ -111,16 +111,9 @@ class VolumeBackups:
             if self._outcome is None or self._outcome.id != task.id:
                 self._outcome = await (self._check(task) if task.operation == "check" else self._carry_out(task))
             if self._outcome is not None:
-                await self.replica.submit(self._checked(task, self._outcome))
+                await self.replica.submit(self._outcome)
             return 0.0
         return IDLE if repository_of(state, host.environment_id) is None else await self._follow_schedules(host)
-
-    def _checked(self, task: VolumeTask, outcome: ReportVolumeTask) -> ReportVolumeTask:
-        """Return `outcome`, or a failure if a rescued host was back: the state checks that only from level 5."""
-        hosts = self.replica.state.hosts
-        host = hosts.get(task.host_id) if outcome.state == "done" else None
-        why = why_rescue_fails(task, host, hosts.get(task.dead_host_id)) if host else None
-        return self._report(task, "failed", why) if why else outcome
 
     def _next_task(self, host_id: int) -> VolumeTask | None:
         """Return the task that has begun, else the oldest restore, else the oldest backup; a check comes last."""

@@ -11,15 +11,13 @@ from zlib import crc32
 import msgspec
 
 from node.commands import CreateVolumeTask
-from node.model import BackupMode, Container, Host, Service, State, TaskVolume, VolumeTask
+from node.model import BackupMode, Container, Host, State, TaskVolume, VolumeTask
 from node.model.cron import next_due
 from node.model.volume_backups import CANCELED
-from node.state.host_removal import MAX_NAMED
 from node.state.jobs import is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import RecordIndex
 from node.state.resources.volumes import anonymous_data, has_local_data, local_data, may_lose_data, overlap, sources_of
 from node.state.rules.backups import (
     BACKUP_LABEL,
@@ -32,7 +30,6 @@ from node.state.rules.backups import (
 )
 from node.state.rules.databases import is_known_server
 from node.state.rules.single_writer import accepts_writers
-from node.state.rules.untracked_data import UntrackedUse, find_untracked_data, untracked_on_host
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.health import container_health
 from node.state.tables.volume_backups import BackupKey, backup_key
@@ -48,8 +45,6 @@ before that.
 """
 RETRY_MS = 900_000
 """Longest time from the creation of a scheduled backup that has failed until the next attempt."""
-INCOMPLETE_BACKUP = "the backup is incomplete"
-"""How the message of `why_incomplete` begins. No early retry follows: it would only push out older snapshots."""
 LATE_MS = 3_600_000
 """A backup is overdue when the second due time after the last successful backup has passed by this much."""
 SKEW_MS = 30_000
@@ -81,8 +76,6 @@ class HostVolume(msgspec.Struct, frozen=True):
     """Also the containers that mount a named volume read-only."""
     precedences: dict[str, Precedence] = {}
     """The precedence of each container that can write to it, by name."""
-    untracked: tuple[str, ...] = ()
-    """Descriptions of the data that its writers also have, and that no backup or restore includes."""
 
     @property
     def consistency_group(self) -> str:
@@ -163,33 +156,7 @@ def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
                 precedences = known.precedences | own if each.name in written else known.precedences
                 found[row.host_id, each.title] = HostVolume(each, known.host, [row, *known.writers], precedences)
             yield
-    return (yield from _with_untracked_data(state, list(found.values())))
-
-
-def _with_untracked_data(state: State, volumes: list[HostVolume]) -> Steps[list[HostVolume]]:
-    """Set `untracked` in each volume that an owner of such data writes to, or has left on its host."""
-    by_owner = defaultdict[tuple[type, int | None], list[UntrackedUse]](list)
-    for use in (yield from find_untracked_data(state)):
-        by_owner[type(use.owner), use.owner.id].append(use)
-    records = RecordIndex()
-    for number, each in enumerate(volumes) if by_owner else ():
-        rows = [row for row in each.writers if row.title in each.precedences]
-        leavers = [each.volume.service_id] if each.volume.path else records.of_host(each.host).users(each.volume.name)
-        owners: set[tuple[type, int | None]] = {(Container, row.id) for row in rows}
-        owners |= {(Service, one) for one in (*leavers, *(row.service_id for row in rows))}
-        found = untracked_on_host(state, (use for owner in owners for use in by_owner.get(owner, ())), each.host)
-        volumes[number] = msgspec.structs.replace(each, untracked=tuple(sorted(found)[:MAX_NAMED]))
-        yield
-    return volumes
-
-
-def why_incomplete(state: State, backup: VolumeTask) -> Steps[str | None]:
-    """Return the failure message for a backup that leaves out untracked data of its volumes' writers, or None."""
-    names, volumes = {each.name for each in backup.volumes}, (yield from volumes_in(state, backup.environment_id))
-    for each in volumes:
-        if each.untracked and each.host.id == backup.host_id and each.volume.name in names:
-            return f"{INCOMPLETE_BACKUP}, as it lacks {each.untracked[0]}: see `node problems`"
-    return None
+    return list(found.values())
 
 
 def last_backups(state: State) -> Steps[dict[tuple[int, str | None], int]]:
@@ -397,7 +364,7 @@ def next_backup(
             continue
         since = _created(state, each.row) if each.last is None else each.last.created
         wait = _due_after(schedule, since) - since
-        if each.last is None or (each.last.has_failed and not each.last.message.startswith(INCOMPLETE_BACKUP)):
+        if each.last is None or each.last.has_failed:
             wait = min(wait, FIRST_MS if each.last is None else RETRY_MS)
         command = CreateVolumeTask(
             uuid="",

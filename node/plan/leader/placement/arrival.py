@@ -8,7 +8,7 @@ from random import Random
 from msgspec.structs import replace
 
 from node.commands import AddContainer
-from node.model import Host, RefusedError, Service, State
+from node.model import Host, RefusedError, State
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import fill_slots
 from node.state import Allocations
@@ -22,7 +22,7 @@ from node.state.resources.migration_groups import (
 )
 from node.state.resources.volume_copies import inherit_users
 from node.state.rules.affinity import allows_host
-from node.state.rules.untracked_data import explain_untracked, find_untracked_data
+from node.state.rules.trackable_data import untracked_data_of
 from node.state.units import launches_of
 from node.steps import Steps
 
@@ -33,10 +33,10 @@ def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:
     return migration_groups_on(source, rows, state.services)
 
 
-def _check_all_data_moves(state: State, group: MigrationGroup) -> Steps[None]:
-    for use in (yield from find_untracked_data(state)):
-        if isinstance(use.owner, Service) and use.owner.id in group.service_ids:
-            raise RefusedError("Conflict", ": ".join(explain_untracked(state, use)))
+def _check_all_data_moves(state: State, group: MigrationGroup) -> None:
+    for service in (state.services[each] for each in group.service_ids):
+        if data := untracked_data_of(service, (row for row in group.rows if row.service_id == service.id)):
+            raise RefusedError("Conflict", f"{data.describe(service.name)}: {data.advice}")
 
 
 def check_arrival(state: State, source: Host, target: Host, group: MigrationGroup) -> Steps[None]:
@@ -45,7 +45,7 @@ def check_arrival(state: State, source: Host, target: Host, group: MigrationGrou
     This is a generator that yields to let other tasks run; the caller must exhaust it.
     """
     check_movable(group, state.services, state.settings)
-    yield from _check_all_data_moves(state, group)
+    _check_all_data_moves(state, group)
     for service in (state.services[each] for each in group.service_ids):  # Also those that have no container now.
         launches = launches_of(service.launch, service.sidekicks)
         if not all(allows_host(each.labels, target.rule_labels) for each in launches):

@@ -13,7 +13,6 @@ from node.model import Container, Host, Service, State
 from node.plan.leader.placement.filters import Filter, shorten_name
 from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.rules import ServiceRules
-from node.plan.leader.placement.untracked_homes import without_mended_data
 from node.state import Allocations
 from node.state.resources.volume_copies import ANONYMOUS, follows_data, names_host, own_copies, requested_host
 from node.state.resources.volumes import (
@@ -107,7 +106,6 @@ class RequiredData:
         rows = [row for row in self._allocations.by_service.get(service.id, {}).values() if row.host_id is not None]
         staying = {row.launch.data_volumes for row in rows if row.desired != "removed" and may_run_on(row.host_id)}
         names = self._data_of(service).difference(*map(written_by if requested is None else mount_sources, staying))
-        names = set(without_mended_data(service, names)) if staying else names
         if staying and not names:
             return
         # An anonymous volume that was never written to does not tie a service to a host that is down.

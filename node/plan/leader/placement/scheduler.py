@@ -30,7 +30,7 @@ from node.plan.leader.placement.filters import (
 from node.plan.leader.placement.ranking import HostScore, Ranking
 from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
 from node.plan.leader.placement.untracked_homes import HasUntrackedData, UntrackedHomes
-from node.plan.leader.placement.volume_homes import KeepsOtherCopy, NotMoving, VolumeHomes
+from node.plan.leader.placement.volume_homes import NotMoving, VolumeHomes
 from node.plan.leader.placement.volume_limits import VolumeLimits
 from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
@@ -89,8 +89,6 @@ class Scheduler:
         filters += self.volumes(environment_id).without_old_copies(launches)
         filters += tuple(self._volume_limits.filters(launches, service_id))
         filters += self._untracked.filters(service_id)
-        filters += self.volumes(environment_id).keeping_other_copies(launches, service_id)
-        filters += self.volumes(environment_id).without_unknown_homes(launches, service_id)
         soft += self.volumes(environment_id).preferences(launches)
         soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
         return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
@@ -348,7 +346,7 @@ def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[
                 named.append(each.detail(allocations, host) if len(named) < MAX_NAMED_HOSTS else "")
                 remedies[each.remedy] = each.remedy_is_safe
                 break
-    if remedies.keys() & {NotMoving.remedy, KeepsOtherCopy.remedy}:  # Nobody should give up data for what passes.
+    if NotMoving.remedy in remedies:  # Nobody should give up data for what passes.
         remedies = {remedy: True for remedy, is_safe in remedies.items() if is_safe}
     advice = " or ".join(sorted(remedies, key=lambda each: not remedies[each]))
     return f"no host fits: {_summarize_exclusions(excluded)}: {advice}"

@@ -20,7 +20,6 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.affinity import is_global
 from node.state.rules.databases import untracked_data_directory
-from node.state.rules.unfinished_upgrade import why_stop_pins
 from node.state.units import resolve_sidekick_name, unit_dependencies
 
 
@@ -88,7 +87,7 @@ def why_awaits_upgrade(service: Service, unit: Collection[Container]) -> str | N
 def why_unit_stays(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
     """Return why a unit stays on a drained host however long one waits, or None if it can leave.
 
-    Besides the reasons of `why_pinned` and `why_stop_pins`, a unit stays if it is standalone (`service` is None), is a
+    Besides the reasons of `why_pinned`, a unit stays if it is standalone (`service` is None), is a
     job that would start over, or is its service's only unit and would write to shared storage beside its replacement.
     """
     if service is None:
@@ -96,7 +95,7 @@ def why_unit_stays(jobs: AwaitedJobs, service: Service | None, unit: Collection[
     first = next((row for row in unit if not row.sidekick), None)
     if first is not None and runs_once(first.launch) and (why := _why_job_stays(jobs, service, first)):
         return why
-    why = next(filter(None, (why_pinned(jobs.state, row) for row in unit)), None) or why_stop_pins(service, unit)
+    why = next(filter(None, (why_pinned(jobs.state, row) for row in unit)), None)
     return why or (_why_writer_stays(jobs.state, unit) if service.scale == 1 else None)
 
 

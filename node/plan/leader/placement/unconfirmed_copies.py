@@ -1,8 +1,9 @@
-"""Keeps the scheduler from guessing among the copies that the search after feature level 4 has found.
+"""Keeps the scheduler from guessing among copies whose owner a migration could not determine.
 
 Such a copy is *unconfirmed* for a service that may have left it, until the service has a container there: it may as
-well have only the files of another service. Copies that the service is known to have used come first. A service with
-data per host takes unconfirmed ones only if it needs all that its host rules allow: those rules are the user's choice.
+well be missing, or have the files of another service. Copies that the service is known to have used come first. A
+service with data per host takes unconfirmed ones only if it needs all that its host rules allow: those rules are the
+user's choice.
 """
 
 from collections import defaultdict

@@ -1,20 +1,19 @@
-"""Scheduler rules for a service with untracked data, until a user has mended it (node.state.rules.untracked_data).
+"""Scheduler rules for a service with untracked data, until a user has mended it (node.state.rules.trackable_data).
 
 No host has a record of such data, so only the service's own containers tell where it is.
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
-from node.model import Container, Host, Service, State
+from node.model import Container, Host, State
 from node.plan.leader.placement.filters import Filter
 from node.state import Allocations
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.volume_copies import names_host
 from node.state.resources.volumes import may_lose_data
 from node.state.rules.affinity import is_global
-from node.state.rules.untracked_data import previous_launches, untracked_in, without_data_of
+from node.state.rules.trackable_data import previous_launches, untracked_in
 
 
 @dataclass(frozen=True)
@@ -57,12 +56,3 @@ class UntrackedHomes:
         for row in (each for each in self._state.containers.values() if each.seen.starts):
             found.setdefault(row.service_id, {})[row.number or 0] = row
         return found
-
-
-def without_mended_data(service: Service | None, names: Iterable[str]) -> list[str]:
-    """Return the volumes and folders `names`, except those that an upgrade takes from a version with untracked data.
-
-    Those are on the hosts of the old containers, whatever other hosts have under their names.
-    """
-    previous = previous_launches(service) if service else ()
-    return without_data_of(previous, names) if untracked_in(previous) else list(names)

@@ -19,7 +19,6 @@ from node.plan.leader.placement.known_copies import KnownCopies
 from node.plan.leader.placement.required_data import RequiredData
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.plan.leader.placement.unconfirmed_copies import UnconfirmedCopies
-from node.plan.leader.placement.untracked_homes import without_mended_data
 from node.state import Allocations
 from node.state.resources.neighbours import path_of
 from node.state.resources.slot_volumes import inherits_volume
@@ -29,7 +28,6 @@ from node.state.resources.volume_copies import (
     follows_data,
     left_by,
     names_host,
-    requested_host,
 )
 from node.state.resources.volumes import (
     SHARED_SETTING,
@@ -48,8 +46,6 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.affinity import is_global
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.unfinished_upgrade import FINISH, find_endangered_copy
-from node.state.rules.unrecorded_data import AWAIT_SEARCH, is_located, may_lack_records, unrecorded_data
 from node.state.units import launches_of
 
 MAX_LINKED = 64
@@ -106,19 +102,6 @@ class UnassignedCopies(SeveralCopies):
 
 
 @dataclass(frozen=True)
-class UnknownHome(Filter):
-    """Excludes all hosts, since feature level 4 may have erased the record of where `owner` has its data `name`."""
-
-    remedy = f"release 0.4 has no record of that data: choose a host with `node compose up --on`, or {AWAIT_SEARCH}"
-    name: str
-    owner: str
-    """The `stack/service` that has used the data."""
-
-    def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"not known to have {shorten_name(self.owner)}'s copy of {shorten_name(self.name)}"
-
-
-@dataclass(frozen=True)
 class NoOtherWriter(Filter):
     """Excludes hosts on which another container of the service writes to the volume or folder `name`."""
 
@@ -157,18 +140,6 @@ class NoOldCopy(Filter):
         return f"left with an outdated copy of {shorten_name(self.name)}" if is_outdated else None
 
 
-@dataclass(frozen=True)
-class KeepsOtherCopy(Filter):
-    """Excludes the host that a unit requests, since feature level 4 would forget the copy of `name` on `host_name`."""
-
-    remedy = f"use a host rule instead of requesting the host, or {FINISH}"
-    name: str
-    host_name: str
-
-    def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"ruled out so that {shorten_name(self.host_name)}'s copy of {shorten_name(self.name)} is not forgotten"
-
-
 class VolumeHomes:
     """Where the volumes of one environment are, during one plan."""
 
@@ -180,7 +151,6 @@ class VolumeHomes:
         self._slots: dict[int, dict[int, Filter]] = {}
         self._copies = KnownCopies(state, allocations, environment_id)
         self._unconfirmed = UnconfirmedCopies(state, allocations, self._copies, environment_id)
-        self._unknown_homes: dict[str, UnknownHome | None] = {}
         self.required = RequiredData(state, allocations, self._copies)
         """The filters for services that are global or request a host."""
 
@@ -222,7 +192,7 @@ class VolumeHomes:
         service = self._state.services.get(service_id or 0)
         if not follows_data(launches):
             return () if service is None else self.required.filters(service)
-        if not (names := without_mended_data(service, self._names(launches)) if in_place else self._names(launches)):
+        if not (names := self._names(launches)):
             return ()
         spreads = self._spreads(launches, service_id)
         known = {name: homes for name in names if (homes := self._homes(name))}
@@ -252,33 +222,6 @@ class VolumeHomes:
         """Return the filters that exclude hosts on which a unit's volumes are being moved, or are outdated."""
         names = [name for each in launches for name in each.named_volumes if name in self._held]
         return (*map(NotMoving, names), *map(NoOldCopy, names))
-
-    def keeping_other_copies(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
-        """Return the filter that holds a unit back if its start on a requested host would erase another copy's record.
-
-        The upgrade that mends untracked data is exempt, since the feature level cannot rise before that.
-        """
-        if (host_id := requested_host(launches)) is None:
-            return ()
-        names = (name for each in launches if each.requested_host_id for name in local_data(each))
-        new = set(without_mended_data(self._state.services.get(service_id or 0), names))
-        found = find_endangered_copy(self._state, self._allocations, self._environment_id, host_id, new)
-        return () if found is None else (KeepsOtherCopy(*found),)
-
-    def without_unknown_homes(self, launches: Sequence[LaunchConfig], service_id: int | None) -> tuple[Filter, ...]:
-        """Return the filter that holds a unit back while any of its data is some service's `unrecorded_data`.
-
-        It applies to all users of that name, since the owner would follow them to an empty copy. A pin is the user's
-        word on where the data is.
-        """
-        if not may_lack_records(self._state) or names_host(launches) or not follows_data(launches):
-            return ()
-        for name in (each for each in self._names(launches) if not self._own(each, service_id)):
-            if name not in self._unknown_homes:
-                self._unknown_homes[name] = self._find_unknown_home(name)
-            if found := self._unknown_homes[name]:
-                return (found,)
-        return ()
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
         """Return soft filters that steer a unit with new volumes to a host that also suits their other users.
@@ -421,25 +364,6 @@ class VolumeHomes:
         followers = [each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each))]
         return bool(followers) and not any(self._spreads(_launches(each), each.id) for each in followers)
 
-    def _find_unknown_home(self, name: str) -> UnknownHome | None:
-        """Return a filter if a service has used data that overlaps `name`, and nothing tells on which host."""
-        users = (service for key in _keys_of_users(name) for service in self._users.get(key, ()))
-        for service in () if self._is_located(name) else filter(lambda each: follows_data(_launches(each)), users):
-            rows = self._allocations.by_service.get(service.id, {}).values()
-            for data in unrecorded_data(self._state, service, rows, self._copies.records):
-                is_lost = overlap(name, data.name) and not data.known and not self._is_located(data.name)
-                if is_lost and not self._was_given_up(service):
-                    return UnknownHome(data.name, path_of(self._state, service.id))
-        return None
-
-    def _is_located(self, name: str) -> bool:
-        """Feature level 4 records only the last user of a copy, so a volume is located if all its users follow it."""
-        return is_located(self._state, self._copies.users(name).values())
-
-    def _was_given_up(self, service: Service) -> bool:
-        """Whether a user has removed the host of a service's last container."""
-        return (service.id, service.create_index) in self._on_removed_hosts
-
     def _is_kept_per_host(self, name: str) -> bool:
         """Whether only global services have a volume, or a service has a copy of it for each replica."""
         followers = (each for each in self._users.get(name, ())[:MAX_LINKED] if follows_data(_launches(each)))
@@ -481,12 +405,6 @@ class VolumeHomes:
     def _hosts(self) -> list[Host]:
         hosts = self._state.hosts.values()
         return [host for host in hosts if host.environment_id == self._environment_id and host.removed is None]
-
-    @cached_property
-    def _on_removed_hosts(self) -> set[tuple[int | None, int | None]]:
-        """The (service id, create index) of each container of a removed host."""
-        removed = {host.id for host in self._state.hosts.values() if host.removed is not None}
-        return {(row.service_id, row.create_index) for row in self._state.containers.values() if row.host_id in removed}
 
     @cached_property
     def _held(self) -> set[str]:

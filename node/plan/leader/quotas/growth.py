@@ -186,7 +186,7 @@ def _preference(state: State, command: c.SetPreference) -> Growth:
     return Growth(command.account_id, new - (0 if old is None else size_of(old)))
 
 
-def _volume_homes(state: State, command: c.RecordVolumeHomes | c.RecordFoundCopies | c.MarkUnconfirmedCopies) -> Growth:
+def _volume_homes(state: State, command: c.RecordVolumeHomes) -> Growth:
     rows = [state.hosts[each] for each in set(command.host_ids) if each in state.hosts]
     return Growth(rows[0].environment_id, len(rows) * (len(command.name.encode()) + LINK_BYTES)) if rows else NOTHING
 
@@ -433,7 +433,6 @@ ESTIMATES: dict[type[Any], Estimate] = {
     **dict.fromkeys((c.ReportAlarms, c.NoteOnsets), _reserved(_command_size)),
     **dict.fromkeys((c.ClaimSwarm, c.RecordSwarm, c.RecoverSwarm), _reserved(_command_size)),
     c.RecordVolumeHomes: _volume_homes,
-    **dict.fromkeys((c.RecordFoundCopies, c.MarkUnconfirmedCopies), _reserved(_volume_homes)),
     c.CreateService: _service,
     c.AddBuiltInBalancer: _reserved(_built_in_balancer),
     c.UpdateService: _service_change,

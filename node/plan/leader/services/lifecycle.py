@@ -5,7 +5,7 @@ something new. Containers of unreachable hosts are left to `moving.py`. The `pla
 that add commands to `plan`, and yield to let other tasks run.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 
 import msgspec
 
@@ -15,7 +15,6 @@ from node.commands import (
     SetContainerDesired,
     SetServiceState,
     SingleCommand,
-    SuspendMoveLabels,
 )
 from node.model import Container, Service
 from node.plan.leader.builder import Failure, PlanBuilder
@@ -42,10 +41,7 @@ from node.plan.leader.services.steps import (
 from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade, reconcile_detached
-from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
-from node.state.rules.disposable_providers import needs_suspension
-from node.state.rules.unfinished_upgrade import lacks_data_rules, why_removals_wait
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
 from node.steps import Steps
@@ -62,30 +58,7 @@ def plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     if service.removed is not None:
         return "change"
     error_report = SetServiceState(id=service.id, state=service.state, message=CANNOT_PLAN)
-    planner = _plan_unless_data_is_forgotten if lacks_data_rules(plan.state) else _plan_service
-    return (yield from _guard(plan, service, planner(plan, service), error_report))
-
-
-def _plan_unless_data_is_forgotten(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
-    """Plan a service, but discard the result if it removes a container whose data could not be recorded."""
-    mark = plan.mark
-    requeue = yield from _plan_service(plan, service)
-    with_data = filter(has_local_data, _removed_since(plan, mark[0]))
-    for host_id in sorted({row.host_id for row in with_data if row.host_id}):
-        earlier = (row for row in plan.allocations.rows_on_host[host_id].values() if row.desired == "removed")
-        leaving = [*earlier, *(row for row in _removed_since(plan, 0) if row.host_id == host_id)]
-        if why := why_removals_wait(plan.state, plan.state.hosts[host_id], leaving):
-            plan.drop_since(mark)
-            set_status(plan, service, service.state, why, is_stuck=True)
-            return "room"
-    return requeue
-
-
-def _removed_since(plan: PlanBuilder, position: int) -> Iterator[Container]:
-    """Yield the containers, with their sidekicks, that the plan's commands remove from this position on."""
-    for command in plan.commands[position:]:
-        if isinstance(command, SetContainerDesired) and command.desired == "removed":
-            yield from plan.allocations.unit_of(plan.state.containers[command.id])
+    return (yield from _guard(plan, service, _plan_service(plan, service), error_report))
 
 
 def _guard(
@@ -104,9 +77,6 @@ def _guard(
 
 
 def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
-    if needs_suspension(plan.state, service):
-        plan.emit(SuspendMoveLabels(id=service.id))  # Before any step that could replace a container without its data.
-        return "next plan"
     rows = units_of(plan, service)
     if service.launch.is_system and service.state != "removing":
         plan_system_service(plan, service, rows)

@@ -17,7 +17,6 @@ from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_p
 from node.state.jobs import has_ended
 from node.state.resources.slot_volumes import may_leave_data
 from node.state.resources.volumes import anonymous_data
-from node.state.rules.unfinished_upgrade import why_stop_pins
 from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
 from node.steps import Steps
@@ -106,8 +105,6 @@ def _pick_redundant(plan: PlanBuilder, service: Service, old: Container, new: Co
         return new  # It was a job, and is done.
     if any(map(anonymous_data, plan.allocations.unit_of(old))):
         return new  # It has written its first data since the move began.
-    if new.waits_for is None and why_stop_pins(service, plan.allocations.unit_of(old)):
-        return new  # The move began before its host had reported that.
     if old.desired == "running" and is_leaving(plan.state.hosts, old):
         return old if has_settled(plan, new) else None
     return old if old.desired == "running" and has_settled(plan, new) and not has_settled(plan, old) else new

@@ -38,7 +38,6 @@ from node.plan.leader.services.steps import (
     why_unit_stays,
 )
 from node.state.resources.slot_volumes import may_leave_data
-from node.state.rules.unfinished_upgrade import why_stop_pins
 from node.state.sidekick_upgrades import find_primary, may_keep_primary
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
@@ -370,7 +369,7 @@ def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container
     if old is None or old.host_id is None:
         return search.place()
     unit = plan.allocations.unit_of(old)
-    why = (why_unit_stays(plan, old) and _why_new_one_stays(plan, service, old)) or why_stop_pins(service, unit)
+    why = why_unit_stays(plan, old) and _why_new_one_stays(plan, service, old)
     is_free = why is None and not may_keep_primary(service, unit)
     if upgrade.start_first and is_free and not may_leave_data(unit, service.launch, service.sidekicks):
         return search.place()

@@ -1749,7 +1749,7 @@ export interface Problem extends Resource {
   readonly advice: string | null;
   readonly affects: readonly string[];
   readonly cause: string | null;
-  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "old-files" | "shared-data" | "untracked-data" | "label-suspended" | "container-failed" | "out-of-memory" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
+  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "old-files" | "shared-data" | "untracked-data" | "label-suspended" | "seed-retired" | "container-failed" | "out-of-memory" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
   readonly severity: "critical" | "warning" | "notice";
   readonly since: string | null;
   readonly sinceTS: number | null;
@@ -2192,7 +2192,7 @@ export interface SecretComparisonInput extends Resource {
 export interface SecretMount extends Resource {
   readonly gid: number;
   readonly image: string;
-  readonly kind: "file" | "folder" | "seed" | "project-file" | "project-folder";
+  readonly kind: "file" | "folder" | "project-file" | "project-folder";
   readonly mode: number;
   readonly name: string;
   readonly shared: boolean;

@@ -69,8 +69,7 @@ const words = speak(
 
 /** `volume` is what snapshots call it, `name` what Docker does. */
 type Known = Readonly<
-  Record<"volume" | "name" | "hostId" | "host" | "consistencyGroup", string> &
-    Record<"users" | "writers" | "untracked", string[]>
+  Record<"volume" | "name" | "hostId" | "host" | "consistencyGroup", string> & Record<"users" | "writers", string[]>
 >;
 type Snapshot = Readonly<
   Record<"id" | "host" | "mode" | "environment" | "volume" | "backup", string> & { time: number; isTorn: boolean }
@@ -107,7 +106,6 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
   if (what === "restore") {
     const isPerHost = !!value?.volumes.some((each) => each !== known && each.volume === known.volume);
     const writers = new Set([known, ...others].flatMap((each) => each.writers));
-    const untracked = new Set([known, ...others].flatMap((each) => each.untracked));
     const left = (value?.volumes ?? [])
       .filter((each) => each.hostId === known.hostId && each.consistencyGroup !== known.consistencyGroup)
       .filter((each) => each.writers.some((writer) => writers.has(writer)));
@@ -116,7 +114,7 @@ export function VolumeBackups({ what, volume, name, repository, onClose }: Props
         url={repository.actions["snapshots"]}
         known={known}
         others={others}
-        left={[...untracked, ...left.map((each) => each.volume)]}
+        left={left.map((each) => each.volume)}
         isPerHost={isPerHost}
         onClose={onClose}
       />

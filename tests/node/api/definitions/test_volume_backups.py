@@ -3,11 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from node.cli.commands.volume_backups import mixed_backups_warning
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import launch, with_service
 from tests.node.api.client import Client
-from tests.node.capabilities.volumes.test_backup_sets import LIVE, environment, with_untracked_data, writing
+from tests.node.capabilities.volumes.test_backup_sets import LIVE, environment, writing
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import HOUR, report, task, with_database
 
@@ -98,13 +97,3 @@ async def test_label_of_a_provider_gives_up_data_only_if_all_its_writers_agree(
     body = {"name": "two", "environmentId": "1e1", "launchConfig": primary, "secondaryLaunchConfigs": sidekicks}
     answer = await Client(with_database(), is_local=True).post("/v1/projects/1a5/services", body)
     assert answer.body["detail"].startswith(refusal) if refusal else answer.status == 201
-
-
-async def test_restore_names_the_untracked_data_that_it_leaves_out() -> None:
-    client, project = Client(FakeReplica(with_untracked_data()), is_local=True), "/v1/projects/1a5"
-    body = {"operation": "restore", "hostId": "1h1", "volumes": ["wal"], "snapshots": {"wal": "a" * 8}}
-    assert "/var/lib/mysql" in (await client.post(f"{project}/volumetasks", body)).body["detail"]
-    assert (await client.post(f"{project}/volumetasks", {**body, "isPartial": True})).status == 201
-    known = (await client.post(f"{project}/backuprepositories/1br1?action=volumes", {})).body["volumes"]
-    assert "/var/lib/mysql" in str(mixed_backups_warning(known, {"wal": {}}))
-    assert not mixed_backups_warning(known, {"other": {}})

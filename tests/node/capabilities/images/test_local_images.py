@@ -31,7 +31,6 @@ from node.peers.stream_messages import (
     Input,
     InputEnd,
     SendImage,
-    SendMissingLayers,
     decode_stream_request,
     encode_stream_message,
 )
@@ -114,8 +113,9 @@ async def test_host_asks_for_the_whole_archive_only_if_a_partial_copy_fails(host
     image, asker, requests = await hosts.build(), hosts.both.asker, []
 
     async def serve(request: ImageRequest, stream: StreamEnd) -> Ended:
-        requests.append(type(request))
-        if fails and isinstance(request, SendMissingLayers):
+        assert isinstance(request, SendImage)
+        requests.append("part" if request.known_layers else "whole")
+        if fails and request.known_layers:
             return Ended(error="unknown request")
         return await hosts.parts[asker.me].serve(request, stream)
 
@@ -123,7 +123,7 @@ async def test_host_asks_for_the_whole_archive_only_if_a_partial_copy_fails(host
     await build(hosts.there.store, "an earlier version")
     await hosts.there.fetch(image)
     assert await hosts.both.runner.engine.has_image(image)
-    assert requests == ([SendMissingLayers, SendImage] if fails else [SendMissingLayers])
+    assert requests == (["part", "whole"] if fails else ["part"])
 
 
 @pytest.mark.tier(2)
@@ -154,15 +154,11 @@ async def test_image_with_two_names_travels_once(hosts: Hosts) -> None:
     assert (len(requests), len((await hosts.there.store.find()).images)) == (1, 2)
 
 
-def test_request_for_a_whole_archive_is_encoded_as_in_release_0_4() -> None:
-    assert encode_stream_message(SendImage("a")) == b"\x92\xaasend image\xa1a"
-
-
 def test_number_of_known_layers_is_limited() -> None:
     layers = (f"sha256:{'0' * 64}",) * MAX_KNOWN_LAYERS
-    decode_stream_request(encode_stream_message(SendMissingLayers("a", layers)))
+    decode_stream_request(encode_stream_message(SendImage("a", layers)))
     with pytest.raises(DecodeError):
-        decode_stream_request(encode_stream_message(SendMissingLayers("a", (*layers, ""))))
+        decode_stream_request(encode_stream_message(SendImage("a", (*layers, ""))))
 
 
 async def test_local_image_is_never_pulled() -> None:
@@ -225,14 +221,13 @@ async def test_message_names_the_host_that_is_away(hosts: Hosts) -> None:
 
 
 @pytest.mark.tier(2)
-@pytest.mark.parametrize("kind", [SendImage, SendMissingLayers])
-async def test_image_stays_in_its_environment(hosts: Hosts, kind: type[SendImage]) -> None:
+async def test_image_stays_in_its_environment(hosts: Hosts) -> None:
     image = await hosts.build()
     hosts.change_host(THERE, environment_id=6)
     with pytest.raises(EngineError, match="no host of this environment"):
         await hosts.there.fetch(image)
     with pytest.raises(StreamFailed, match="images stay in their environment"):
-        async with hosts.both.runner.streams.open(HERE, kind(image)):
+        async with hosts.both.runner.streams.open(HERE, SendImage(image)):
             pass
 
 

@@ -16,7 +16,6 @@ from node.capabilities.redeploys.redeployer import Redeployer
 from node.http.server.messages import Request
 from node.model import UNRESOLVED, Confinement, Container, ImageBuild, RefusedError, Service, Sidekick
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state.resources.volumes import START_FIRST_LABEL
 from node.state.tables.redeploys import MAX_WEBHOOKS
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, launch, node_id, seen_as_wanted, with_service, with_stack
@@ -192,20 +191,6 @@ async def test_pace_is_that_of_the_files_or_of_the_last_upgrade(autojump_clock: 
         await shop.call()
         assert (pace := shop.service("app").pace) is not None
         assert (pace.batch_size, pace.start_first, shop.runs("app", 2)) == (2, True, True)
-
-
-async def test_label_of_only_a_sidekick_does_not_let_a_redeploy_start_first(autojump_clock: MockClock) -> None:
-    labels = {START_FIRST_LABEL: "always", "corral.volumes": "shared"}
-    helper = Sidekick(name="helper", launch=launch(image_uuid="docker:app", labels=labels, data_volumes=("db:/db",)))
-    async with opened(sidekicks=(helper,)) as shop:
-        shop.replica.restore(replace(shop.replica.state, feature_level=4))
-        app = shop.service("app")
-        shop.replica.apply(c.UpgradeService(id=app.id, launch=app.launch, start_first=True))
-        await trio.sleep(20)
-        shop.tags["app"] = 2
-        await shop.call()
-        assert (pace := shop.service("app").pace) is not None
-        assert not pace.start_first
 
 
 async def test_calls_during_an_upgrade_share_one_more_redeploy_and_few_entries(autojump_clock: MockClock) -> None:

@@ -7,18 +7,16 @@ from msgspec.structs import replace
 
 from node.capabilities.volumes.plan.backups import (
     FIRST_MS,
-    RETRY_MS,
     failing_backups,
     next_backup,
     safest_mode,
     volumes_in,
     volumes_of_other_schedules,
-    why_incomplete,
 )
-from node.commands import CreateVolumeTask, RemoveService, ReportVolumeTask, UpdateService
+from node.commands import CreateVolumeTask, RemoveService
 from node.model import DEFAULT_ENVIRONMENT_ID, Sidekick, State
 from node.steps import finish
-from tests.fakes.states import done, launch, node_id, with_service
+from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.services.test_lifecycle import NOW
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import with_database
@@ -171,30 +169,3 @@ def test_removed_writer_counts_only_for_a_backup_that_is_older() -> None:
     state = settled(done(state, RemoveService(id=max(state.services))))
     (backup,) = backups_of(state)
     assert (backup.mode, finish(safest_mode(state, backup, since=0))) == ("live", "paused")
-
-
-def with_untracked_data(mount: str = "wal:/wal") -> State:
-    """A database of Corral 0.4 that has its data in a system folder, and also this mount."""
-    server = launch(data_volumes=("/var/lib:/var/lib", mount), requested_host_id=1, image_uuid="docker:mysql")
-    return replace(environment([{"launch": server}, writing("other")]), feature_level=4)
-
-
-@pytest.mark.parametrize(
-    ("mount", "scale", "incomplete"), [("wal:/wal", 1, ["wal"]), ("wal:/wal", 0, ["wal"]), ("other:/other:ro", 1, [])]
-)
-def test_backup_is_incomplete_if_a_writer_has_untracked_data(mount: str, scale: int, incomplete: list[str]) -> None:
-    state, found = with_untracked_data(mount), []
-    for backup in backups_of(state):
-        queued = done(settled(done(state, UpdateService(id=2, scale=scale))), backup)
-        found += [names_in(backup)] if finish(why_incomplete(queued, queued.volume_tasks[1])) else []
-    assert found == incomplete
-
-
-def test_incomplete_backup_is_not_retried_before_it_is_due() -> None:
-    other, backup = sorted(backups_of(state := with_untracked_data()), key=names_in)
-    state, waits = done(state, backup, at=NOW), []
-    for message in ("no route", str(finish(why_incomplete(state, state.volume_tasks[1])))):
-        failed = done(state, ReportVolumeTask(node=node_id(1), id=1, state="failed", message=message), at=NOW)
-        due, _ = finish(next_backup(failed, failed.hosts[1], NOW, skipped=[other.container_id])) or (0, None)
-        waits.append(due - NOW)
-    assert waits == [RETRY_MS, 86_400_000]

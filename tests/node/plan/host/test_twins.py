@@ -23,9 +23,9 @@ NFS: dict[str, Any] = {"volume_options": {"db": VolumeOptions(options={"type": "
 SHARED = {"labels": {"corral.volumes": "shared"}}
 
 
-def pair(first: dict[str, Any], second: dict[str, Any], *, scale: int = 1, feature_level: int = 5) -> State:
+def pair(first: dict[str, Any], second: dict[str, Any], *, scale: int = 1) -> State:
     """The services `db` and `clone`, whose containers are placed and have not started."""
-    state = replace(with_stack(grown(2, feature_level=feature_level)), settings={SHARED_SETTING: "/nfs"})
+    state = replace(with_stack(grown(2)), settings={SHARED_SETTING: "/nfs"})
     state = planned(with_service(state, "db", scale=scale, launch=launch(**SERVER | first)))
     return planned(with_service(state, "clone", scale=1, launch=launch(**SERVER | second)), Random(2))
 
@@ -135,11 +135,6 @@ def test_others_share_a_volume(first: dict[str, Any], second: dict[str, Any], op
     assert started(state, *created(state)) == list(state.containers)
 
 
-def test_twin_also_waits_before_the_upgrade_of_the_cluster_is_finished() -> None:
-    state = pair({}, {}, feature_level=4)
-    assert started(state, *created(state)) == [1]
-
-
 @pytest.mark.parametrize(
     ("second", "command", "is_twin"),
     [
@@ -221,15 +216,6 @@ def test_server_names_an_unconfirmed_twin_and_keeps_its_priority() -> None:
     state = done(state, c.MarkHostUp(id=2, why=""))
     assert not started(state, second, host=2)
     assert started(reported(state, second, host=2), first) == [1]
-
-
-def test_twins_on_two_hosts_agree_before_the_upgrade_of_the_cluster_is_finished() -> None:
-    state = pair(NFS, NFS | {"requested_host_id": 2}, feature_level=4)
-    first, second = created(state)
-    [report] = plan(state, second, host=2).observations
-    report = replace(report, seen=replace(report.seen, awaits_twin=False))
-    assert not started(state, first)
-    assert started(done(state, c.ReportContainers(node=state.hosts[2].node, observations=(report,))), first) == [1]
 
 
 def test_script_in_an_own_database_image_is_a_twin_in_both_directions() -> None:

@@ -96,10 +96,9 @@ def test_twin_on_another_host_waits() -> None:
 
 
 @pytest.mark.parametrize("before", [using("data"), launch(data_volumes=DATA)])
-@pytest.mark.parametrize("level", [4, 5])
-def test_upgrade_that_leaves_the_data_only_to_a_sidekick_needs_consent(before: LaunchConfig, level: int) -> None:
-    state = settled(database(level, **unit({}) | {"launch": before}))
-    assert ("without its data in db" in refusal(state, c.UpgradeService(id=1, launch=launch()))) == (level == 5)
+def test_upgrade_that_leaves_the_data_only_to_a_sidekick_needs_consent(before: LaunchConfig) -> None:
+    state = settled(database(**unit({}) | {"launch": before}))
+    assert "without its data in db" in refusal(state, c.UpgradeService(id=1, launch=launch()))
     for after in (using("DATA"), launch(data_volumes=DATA)):
         assert not refusal(state, c.UpgradeService(id=1, launch=after))
 

@@ -59,14 +59,12 @@ def test_commands_that_record_data_are_refused_on_a_full_host() -> None:
         c.MoveVolume(uuid="move", host_id=2, target_id=1, volumes=("db",)),
     ):
         assert AT_LIMIT in str(apply(state, command, at=NOW).result)
-    done(replace(state, feature_level=4), command)
 
 
 def test_host_below_its_limit_takes_a_moved_volume() -> None:
     state = filled(after(done(shop(scale=1, launch=DB), CLOSE), OPEN), MAX_VOLUME_USES - 1)
     move = c.MoveVolume(uuid="move", host_id=2, target_id=1, volumes=("db",))
-    done(state, move)
-    assert "too many volumes" in str(apply(replace(state, feature_level=4), move, at=NOW).result)
+    assert done(state, move).hosts[1].holds
 
 
 def test_every_user_of_a_copy_keeps_its_claim() -> None:
@@ -85,10 +83,10 @@ def with_anonymous(state: State, service_id: int, count: int) -> State:
     return replace(state, hosts=state.hosts | {1: replace(state.hosts[1], anonymous_volumes=left)})
 
 
-@pytest.mark.parametrize(("level", "owner", "kept"), [(5, 1, MAX_REMEMBERED + 1), (5, 9, 1), (4, 1, MAX_REMEMBERED)])
-def test_anonymous_volumes_are_remembered_while_their_service_exists(level: int, owner: int, kept: int) -> None:
+@pytest.mark.parametrize(("owner", "kept"), [(1, MAX_REMEMBERED + 1), (9, 1)])
+def test_anonymous_volumes_are_remembered_while_their_service_exists(owner: int, kept: int) -> None:
     state = with_anonymous(written(after(shop(scale=1))), owner, MAX_REMEMBERED)
-    assert len(after(replace(state, feature_level=level), DOWN).hosts[1].anonymous_volumes) == kept
+    assert len(after(state, DOWN).hosts[1].anonymous_volumes) == kept
 
 
 def test_host_with_too_many_anonymous_volumes_takes_no_container_until_their_service_is_removed() -> None:

@@ -81,11 +81,8 @@ def test_row_beyond_a_bound_is_refused(what: str) -> None:
     assert why in applied.result.message
 
 
-@pytest.mark.parametrize(
-    ("level", "text"), [(4, "é" * 2 * MAX_NON_ASCII), (5, "e" * 2 * MAX_NON_ASCII)], ids=["4", "5"]
-)
-def test_long_label_is_accepted_below_level_5_or_in_ascii(level: int, text: str) -> None:
-    state = msgspec.structs.replace(with_stack(grown(1)), feature_level=level)
+def test_long_label_is_accepted_in_ascii() -> None:
+    state, text = with_stack(grown(1)), "e" * 2 * MAX_NON_ASCII
     assert done(state, service(launch=launch(labels={"note": text}))).services[1].launch.labels == {"note": text}
 
 
@@ -105,7 +102,7 @@ def settled(state: State) -> State:
 
 @pytest.fixture(scope="module")
 def old() -> State:
-    """A cluster that has got a large service at level 3."""
+    """A cluster with a migrated service that is beyond the bounds."""
     state = done(with_stack(grown(2)), service(start_on_create=True))
     large = msgspec.structs.replace(state.services[1], launch=launch(labels=many(5000)))
     return settled(msgspec.structs.replace(state, services={1: large}))
@@ -129,7 +126,7 @@ def test_large_row_from_before_is_upgraded_and_rolled_back(old: State, labels: i
 def test_failed_release_is_rolled_back_to_a_large_row_from_before(old: State) -> None:
     large = old.services[1].launch
     release = DeployRelease(id=1, key="key", changes=(UpgradeService(id=1, launch=launch()),))
-    state = done(msgspec.structs.replace(old, feature_level=5), release)
+    state = done(old, release)
     number, changes = state.stacks[1].releases[-1].number, (UpgradeService(id=1, launch=large),)
     state = done(state, AdvanceRelease(id=1, number=number, state="rolling-back", changes=changes))
     assert state.services[1].launch == large
@@ -147,5 +144,5 @@ def test_rescue_may_lengthen_the_host_rule_of_a_row_at_its_bound() -> None:
     before = make_service(1, 1, launch(labels={"note": "é" * MAX_NON_ASCII, HOST_LABEL: f"ort=zürich,{ON_HOST}h1"}))
     after = msgspec.structs.replace(before, launch=repinned_launch(before.launch, make_host(1), make_host(10)))
     with pytest.raises(RefusedError, match="not pure ASCII"):
-        check_bounds(UpdateService(id=1), [(before, after)], 5)
-    check_bounds(ReportVolumeTask(node=node_id(10), id=1, state="done"), [(before, after)], 5)
+        check_bounds(UpdateService(id=1), [(before, after)])
+    check_bounds(ReportVolumeTask(node=node_id(10), id=1, state="done"), [(before, after)])

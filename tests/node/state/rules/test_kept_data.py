@@ -7,7 +7,6 @@ import pytest
 from node import commands as c
 from node.model import Refused, Sidekick, StackFiles, State
 from node.state import apply
-from node.state.resources.volumes import MAX_REMEMBERED, trim_volumes
 from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.placement.test_volume_homes import after, written
 from tests.node.plan.leader.services.test_lifecycle import shop
@@ -70,13 +69,6 @@ def test_stack_keeps_its_name_while_volumes_are_named_after_it() -> None:
     assert "`name: shop_db`" in refusal(state, c.UpdateStack(id=1, name="store"))
     assert not refusal(state, c.UpdateStack(id=1, name="Shop", description="same volumes"))
     assert not refusal(done(state, upgrade("db:/db", abandon_data=True)), c.UpdateStack(id=1, name="store"))
-
-
-@pytest.mark.parametrize("busy", [0, 2])
-def test_service_keeps_its_home_however_many_volumes_others_leave(busy: int) -> None:
-    service_ids = [1, *[busy] * (MAX_REMEMBERED + 1)]
-    kept = trim_volumes(range(len(service_ids)), service_ids, exists=lambda service_id: service_id > 0)
-    assert kept == (0, *range(3, MAX_REMEMBERED + 2))
 
 
 @pytest.mark.parametrize(

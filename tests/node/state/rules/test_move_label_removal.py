@@ -25,8 +25,8 @@ def labelled(config: LaunchConfig) -> LaunchConfig:
     return replace(config, labels=config.labels | {"corral.move": "always"})
 
 
-def running(config: LaunchConfig, scale: int = 1, feature_level: int = 5) -> State:
-    return settled(with_service(with_stack(grown(feature_level=feature_level)), launch=config, scale=scale))
+def running(config: LaunchConfig, scale: int = 1) -> State:
+    return settled(with_service(with_stack(grown()), launch=config, scale=scale))
 
 
 def after(state: State, *commands: c.SingleCommand) -> State:
@@ -209,9 +209,3 @@ def test_earlier_run_of_a_job_does_not_become_a_second_home() -> None:
     assert "node container rm 1i1" in str(apply(state, upgrade(PLAIN, confirmed=True), at=NOW).result)
     state = after(state, c.SetContainerDesired(id=1, desired="removed", why=""), upgrade(PLAIN, confirmed=True))
     assert [host.id for host in state.hosts.values() if host.volumes] == [2]
-
-
-def test_state_is_unchanged_at_level_4() -> None:
-    state = running(labelled(PLAIN), feature_level=4)
-    assert done(state, upgrade(PLAIN)).hosts == state.hosts
-    assert not question(state, launch())

@@ -6,9 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import LaunchConfig, Sidekick, State
+from node.model import LaunchConfig, State
 from node.state import apply
-from node.state.launch_history import MAX_VERSIONS
 from node.state.protection import is_harmless
 from node.state.resources.migration_groups import after_move, migration_groups_on
 from node.state.resources.volumes import data_on_host
@@ -31,7 +30,6 @@ from tests.node.plan.leader.services.test_moving import without_h1
 
 GLOBAL = {GLOBAL_LABEL: "true"}
 DOWN, UP = c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=1)
-RAISE = c.RaiseFeatureLevel(level=5, hosts=(1, 2, 3))
 ON_LABEL = GLOBAL | {HOST_LABEL: "db=yes"}
 
 
@@ -69,82 +67,6 @@ def test_service_waits_for_its_own_copy_whoever_has_mounted_that_name(config: La
             state = after(state, c.RemoveService(id=max(state.services)))
     state = after(state, CLOSE, UP)
     assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
-
-
-def test_service_waits_for_a_pin_if_level_4_has_erased_its_record() -> None:
-    state = replace(shop(scale=1, launch=DB), feature_level=4)
-    state = done(after(state, DOWN), visitor(DB, 3))
-    placement = c.Placement(host_id=3, address=state.hosts[3].subnet.replace("0/24", "9"))  # As a leader of 0.4 does.
-    state = after(done(state, c.PlaceContainer(id=2, placement=placement, why="")), UP)
-    assert (state.hosts[1].volumes, hosts(state)) == ((), [3])
-    assert "not known to have shop/web's copy of db" in (state.services[1].message or "")
-    assert hosts(after(state, RAISE)) == [3]
-    assert hosts(after(state, c.UpgradeService(id=1, launch=replace(DB, labels=pinned_to("h3", {}))))) == [3, 3]
-
-
-@pytest.mark.parametrize("finish", [(), (RAISE,)])
-@pytest.mark.parametrize("mount", ["db:/data", "/srv/db:/data"])
-def test_service_without_any_recorded_copy_does_not_start_empty(finish: tuple[c.SingleCommand], mount: str) -> None:
-    state = after(replace(shop(scale=1, launch=launch(data_volumes=(mount,))), feature_level=4), DOWN)
-    erase = c.ForgetVolume(host_id=1, name=mount.partition(":")[0])
-    assert hosts(after(state, erase, *finish, UP)) == []
-
-
-def test_data_that_was_given_up_with_one_host_is_awaited_on_the_next() -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), CLOSE, c.RemoveHost(id=1, lose_data=True))
-    assert hosts(after(state, DOWN, c.ForgetVolume(host_id=2, name="db"), UP)) == []
-
-
-def test_no_other_user_of_a_forgotten_volume_leads_its_owner_to_an_empty_copy() -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"), UP)
-    assert hosts(after(with_service(state, "other", scale=1, launch=DB))) == []
-
-
-@pytest.mark.parametrize("folder", ["/srv", "/srv/db/wal"])
-def test_user_of_a_folder_above_or_below_a_forgotten_one_waits_too(folder: str) -> None:
-    state = after(replace(shop(scale=1, launch=launch(data_volumes=("/srv/db:/data",))), feature_level=4), DOWN)
-    state = after(state, c.ForgetVolume(host_id=1, name="/srv/db"))
-    assert hosts(after(with_service(state, "other", scale=1, launch=launch(data_volumes=(f"{folder}:/x",))))) == []
-
-
-def test_rollback_waits_for_a_volume_that_was_forgotten() -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"))
-    state = after(state, c.UpgradeService(id=1, launch=launch(), abandon_data=True), c.FinishUpgrade(id=1), UP)
-    state = after(state, c.UpgradeService(id=1, launch=DB))
-    assert not any(row.launch.data_volumes for row in state.containers.values() if row.removed is None)
-
-
-def test_volume_of_a_sidekick_is_awaited_even_if_the_primary_has_never_run() -> None:
-    older = replace(shop(scale=0, sidekicks=(Sidekick(name="db", launch=DB),)), feature_level=4)
-    assert hosts(after(replace(older, services={1: replace(older.services[1], create_index=1)}), UP)) == []
-
-
-def test_data_that_no_version_has_used_is_not_awaited() -> None:
-    older = replace(shop(scale=0, launch=DB), feature_level=4)
-    failed = replace(older, services={1: replace(older.services[1], create_index=1)})
-    assert hosts(after(failed, UP)) == [1], "its only container did not start"
-    stateless = after(replace(shop(scale=1), feature_level=4), DOWN)
-    assert hosts(after(stateless, c.UpgradeService(id=1, launch=DB), c.FinishUpgrade(id=1), UP)) == [1]
-
-
-@pytest.mark.parametrize("upgrades", [1, MAX_VERSIONS + 1])
-def test_data_of_an_earlier_version_is_awaited_even_if_the_history_lacks_that_version(upgrades: int) -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN, c.ForgetVolume(host_id=1, name="db"))
-    for number in range(upgrades):
-        state = after(state, c.UpgradeService(id=1, launch=replace(DB, command=(str(number),))), c.FinishUpgrade(id=1))
-    assert hosts(after(state, UP)) == []
-
-
-@pytest.mark.parametrize("finish", [(), (RAISE,)])
-def test_record_of_another_follower_tells_where_a_shared_volume_is(finish: tuple[c.SingleCommand]) -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN)
-    state = after(with_service(state, "other", scale=1, launch=DB), c.UpdateService(id=2, scale=0))
-    assert (state.hosts[1].volumes, hosts(after(state, *finish, UP))) == ((("db", 2),), [1])
-
-
-def test_service_starts_empty_at_level_4_once_its_host_is_given_up() -> None:
-    state = replace(shop(scale=1, launch=DB), feature_level=4)
-    assert hosts(after(state, CLOSE, c.RemoveHost(id=1, lose_data=True))) == [2]
 
 
 @pytest.mark.parametrize("config", [DB, PG])
@@ -217,7 +139,6 @@ def test_upgrade_cannot_request_a_host_without_the_data(
     assert "on h1: request that host" in str(apply(state, upgrade(2), at=NOW).result)
     done(state, upgrade(1))
     done(state, upgrade(2, labels={"corral.move": "always"}))
-    done(replace(state, feature_level=4), upgrade(2))
 
 
 def test_sharers_are_bookkeeping_that_survives_a_readmission() -> None:
@@ -231,12 +152,6 @@ def test_upgrade_that_adds_a_mount_does_not_create_another_copy() -> None:
     state = after(shop(scale=1), visitor(DB, 2), visitor(DB, 3), c.UpgradeService(id=1, launch=DB))
     assert not data_on_host(state, 1)
     assert "several copies" in str(state.services[1].message)
-
-
-def test_service_whose_record_a_global_service_took_at_level_4_waits_for_a_choice() -> None:
-    state = after(replace(shop(scale=1, launch=DB), feature_level=4), DOWN)
-    state = after(with_service(state, "agent", launch=replace(DB, labels=GLOBAL)), c.RemoveService(id=2))
-    assert "several copies" in str(after(replace(state, feature_level=5), UP).services[1].message)
 
 
 def test_service_that_had_data_per_host_never_switches_to_the_copy_of_a_former_replica() -> None:

@@ -31,8 +31,8 @@ WRITERS: list[dict[str, Any]] = [
 ]
 
 
-def database(feature_level: int = 5, **fields: Any) -> State:
-    return with_service(with_stack(grown(feature_level=feature_level)), "db", **{"scale": 1, **fields})
+def database(**fields: Any) -> State:
+    return with_service(with_stack(grown()), "db", **{"scale": 1, **fields})
 
 
 def scaled(state: State, *scales: int) -> State:
@@ -118,10 +118,6 @@ def test_hard_rule_against_its_own_containers_means_data_per_host(rule: str) -> 
 def test_rule_gives_no_empty_volume_to_a_service_that_reads_or_shares_data(mount: str, labels: dict[str, str]) -> None:
     config = launch(data_volumes=(mount,), labels={"app": "db", AVOIDS: "app=db", **labels})
     assert len(live(settled(database(scale=3, launch=config)))) == 1
-
-
-def test_rule_waits_until_all_hosts_know_it() -> None:
-    assert scaled(database(feature_level=4, **WRITERS[0]), 2).services[1].scale == 2
 
 
 @pytest.mark.parametrize("before", [launch(), launch(data_volumes=DATA, labels=PER_HOST)])

@@ -30,16 +30,15 @@ def is_moved_by_drain(state: State, *statuses: Any) -> bool:
 
 
 @pytest.mark.parametrize("is_labelled", list(product((False, True), repeat=2)))
-@pytest.mark.parametrize("level", [4, 5])
-def test_each_container_needs_the_label(is_labelled: tuple[bool, bool], level: int) -> None:
-    state = settled(database(level, **unit(*is_labelled)))
+def test_each_container_needs_the_label(is_labelled: tuple[bool, bool]) -> None:
+    state = settled(database(**unit(*is_labelled)))
     upgrade = done(state, c.UpgradeService(id=1, start_first=True, **unit(*is_labelled))).services[1].upgrade
     assert upgrade is not None
-    assert upgrade.start_first == (all(is_labelled) if level == 5 else any(is_labelled))
+    assert upgrade.start_first == all(is_labelled)
     assert is_moved_by_drain(state, "running", "running") == all(is_labelled)
     state = settled(with_service(state, "next", scale=0, **unit(*is_labelled, name="other")))
     is_replaced = not refusal(state, c.UpgradeToService(id=1, to_id=2, final_scale=1))
-    assert is_replaced == (all(is_labelled) if level == 5 else is_labelled[0])
+    assert is_replaced == all(is_labelled)
 
 
 def test_failed_sidekick_does_not_let_a_drain_start_a_second_server() -> None:

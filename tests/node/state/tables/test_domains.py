@@ -88,9 +88,8 @@ def test_what_is_no_domain_is_refused(text: str) -> None:
 WILDCARD, LOGIN = Domain(name="*.shop.example"), Domain(name="login.shop.example")
 
 
-def test_wildcard_belongs_to_one_stack_and_needs_level_5() -> None:
+def test_wildcard_belongs_to_one_stack() -> None:
     assert "belongs to the stack" in refusal(site(domains=(WILDCARD,)), create(2, WILDCARD))
-    assert "upgrade --finish" in refusal(replace(site(), feature_level=4), create(2, WILDCARD))
 
 
 @pytest.mark.parametrize("taking", [create(2, LOGIN), create(2, launch=routed(LOGIN.name))], ids=["field", "label"])

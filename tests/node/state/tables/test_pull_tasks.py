@@ -3,7 +3,6 @@
 from typing import Literal
 
 import pytest
-from msgspec.structs import replace
 
 from node.commands import CreatePullTask, GiveUpPull, MarkHostDown, RemoveHost, ReportPull, SetHostState, UpdateHost
 from node.model import DEFAULT_ENVIRONMENT_ID, State
@@ -93,7 +92,6 @@ def test_oldest_task_that_is_over_makes_room_and_none_that_goes_on() -> None:
     assert 5 not in state.pull_tasks
 
 
-@pytest.mark.parametrize(("level", "wanted"), [(4, {}), (5, {"h1": "pulling"})])
-def test_spaces_in_a_rule_count_as_little_as_for_the_scheduler(level: int, wanted: dict[str, str]) -> None:
-    state = replace(done(grown(2), UpdateHost(id=1, labels={"disk": "ssd"})), feature_level=level)
-    assert statuses(done(state, ask(labels={HOST_LABEL: "disk = ssd"}))) == wanted
+def test_spaces_in_a_rule_count_as_little_as_for_the_scheduler() -> None:
+    state = done(grown(2), UpdateHost(id=1, labels={"disk": "ssd"}))
+    assert statuses(done(state, ask(labels={HOST_LABEL: "disk = ssd"}))) == {"h1": "pulling"}

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from node.commands import CreateService, CreateStack, UpdateService, UpdateStack, UpgradeService
-from node.model import Refused
+from node.model import Refused, State
 from node.state.apply import apply
 from tests.fakes.states import done, found, launch
 
@@ -27,14 +27,19 @@ def test_usual_names_stay_free(name: str) -> None:
     done(found(), create(name))
 
 
-def test_stack_from_level_4_can_still_be_changed() -> None:
-    state = replace(done(found(feature_level=4), create("com")), feature_level=5)
+def migrated() -> State:
+    state = done(found(), create("shop"))
+    return replace(state, stacks={1: replace(state.stacks[1], name="com")})
+
+
+def test_migrated_stack_can_still_be_changed() -> None:
+    state = migrated()
     done(state, UpdateStack(id=1, name="com", description="old"))
 
 
-def test_stack_from_level_4_gets_no_new_dns_names_from_restricted_members() -> None:
+def test_migrated_stack_gets_no_new_dns_names_from_restricted_members() -> None:
     web = CreateService(uuid="web", stack_id=1, name="web", launch=launch(net_alias=("www",)))
-    state = replace(done(done(found(feature_level=4), create("com")), web), feature_level=5)
+    state = done(migrated(), web)
     done(state, UpgradeService(id=1, launch=replace(web.launch, user="nobody"), is_restricted=True))
     for command in (
         replace(web, uuid="other", name="example"),

@@ -13,7 +13,7 @@ from node.state.resources.migration_groups import MAX_GROUP_VOLUMES
 from node.state.tables.volume_moves import MAX_MOVES
 from node.steps import finish
 from tests.fakes.service_world import ServiceWorld
-from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack
+from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack, with_unconfirmed
 from tests.node.state.tables.test_volume_backups import rescue, task, with_database
 
 UUID = "move"
@@ -108,7 +108,7 @@ def test_number_of_a_replica_moves_with_its_data() -> None:
 def test_unconfirmed_user_moves_with_its_copy() -> None:
     state = on_h1(("db:/a",), ())
     for service_id in (1, 2):  # The first one uses the copy.
-        state = done(state, c.MarkUnconfirmedCopies(service_id=service_id, name="db", host_ids=(1,)))
+        state = with_unconfirmed(state, "db", service_id, 1)
     state = done(settled(done(state, c.Batch(commands=(MOVE, step("copying"), step("stopping"))))), step("done"))
     assert (state.hosts[1].unconfirmed_users, state.hosts[2].unconfirmed_users) == ({}, {"db": (2,)})
 

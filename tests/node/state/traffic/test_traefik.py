@@ -129,7 +129,6 @@ def test_middleware_is_an_option_or_a_warning(settings: dict[str, str], options:
     config = launch(labels={f"traefik.http.{key}": value for key, value in labels.items()}, expose=("80",))
     found = read_labels(config)
     assert ([each.options for each in found.domains], len(found.warnings)) == (([options], 0) if options else ([], 1))
-    assert read_labels(config, feature_level=4).domains == ()
 
 
 def test_open_router_gets_no_request_that_traefik_gives_to_a_login() -> None:

@@ -12,7 +12,7 @@ from typing import get_args
 
 from msgspec.structs import replace
 
-from node.capabilities.monitoring.plan.problems import cluster, hosts, incidents, services, shared_data
+from node.capabilities.monitoring.plan.problems import cluster, hosts, incidents, migrated, services, shared_data
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, abbreviate_names
 from node.model import State
 from node.state.confinement import is_accepted
@@ -54,8 +54,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         incidents.problems_of_memory(state, now),
         incidents.notices_of_refused_alerts(state, now),
         cluster.notices_of_unscheduled_data(state),
-        services.problems_of_untracked_data(state),
-        services.notices_of_suspended_labels(state),
+        migrated.problems_of_migrated_rows(state),
         shared_data.notices_of_shared_data(state),
     ):
         yield

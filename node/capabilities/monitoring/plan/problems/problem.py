@@ -24,8 +24,8 @@ ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
     "server-errors", "release-failed", "old-files", "shared-data", "untracked-data", "label-suspended",
-    "container-failed", "out-of-memory", "no-spare-voter", "certificate", "backup", "machine", "quota", "receiver",
-    "alarm",
+    "seed-retired", "container-failed", "out-of-memory", "no-spare-voter", "certificate", "backup", "machine", "quota",
+    "receiver", "alarm",
 ]  # fmt: skip
 """The kinds of problems in display order: causes before their effects."""
 

@@ -25,8 +25,6 @@ from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volumes import has_local_data
 from node.state.rules.affinity import is_global
-from node.state.rules.disposable_providers import endangers_data, explain_suspension, level_blockers
-from node.state.rules.untracked_data import explain_untracked, find_untracked_data
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
@@ -351,55 +349,3 @@ def _describe(row: Container) -> str:
         return f"{row.title} is {'paused' if seen.paused else f'not healthy: {unhealthy_reason(row)}'}"
     reason = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
     return f"{row.title}: {seen.message or reason or 'it is not ready after a long time'}"
-
-
-def problems_of_untracked_data(state: State) -> Iterator[Problem | None]:
-    """Yield a warning for each service or stand-alone container with data that is not tracked; None is a pause."""
-
-    def warning(owner: Service | Container, what: str, advice: str) -> Problem:
-        if isinstance(owner, Service):
-            subject = ProblemSubject("service", owner.id, _name_of(state, owner))
-        else:
-            subject = ProblemSubject("container", owner.id, owner.title)
-        return Problem(
-            key=f"untracked-{subject.type}-{subject.id}",
-            kind="untracked-data",
-            severity="warning",
-            environment_id=owner.environment_id,
-            subject=subject,
-            what=what,
-            since=owner.created,
-            advice=advice,
-        )
-
-    for use in (yield from find_untracked_data(state)):
-        yield warning(use.owner, *explain_untracked(state, use))
-
-
-def notices_of_suspended_labels(state: State) -> Iterator[Problem | None]:
-    """Yield a notice for each service whose `corral.move=always` is, or waits to be, suspended; None is a pause."""
-
-    def notice(service: Service, what: str, advice: str) -> Problem:
-        return Problem(
-            key=f"label-suspended-{service.id}",
-            kind="label-suspended",
-            severity="notice",
-            environment_id=service.environment_id,
-            subject=ProblemSubject("service", service.id, _name_of(state, service)),
-            what=what,
-            since=service.created,
-            advice=advice,
-        )
-
-    blockers = {each[0].id: notice(*each) for each in level_blockers(state)}
-    for service in (each for each in state.services.values() if each.sidekicks and each.removed is None):
-        yield None
-        name = _name_of(state, service)
-        if service.id in blockers:
-            yield blockers[service.id]
-        elif endangers_data(service):
-            what = f"{name} can lose what it writes through `volumes_from` to a container with corral.move=always"
-            yield notice(service, what, "upgrade all hosts and run `node upgrade --finish`, which suspends that label")
-        elif explanation := explain_suspension(name, service.launch, service.sidekicks):
-            what, advice = explanation
-            yield notice(service, f"{what}; its containers wait for their hosts, and upgrades are refused", advice)

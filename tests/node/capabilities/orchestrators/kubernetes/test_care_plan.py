@@ -38,7 +38,6 @@ from node.model import (
 from node.plan.leader import move_delay
 from node.state.apply import apply
 from node.state.host_removal import host_removal
-from node.steps import finish
 from tests.fakes.states import done, grown, node_id
 
 READY = OrchestratorStatus(phase="ready", is_control=True, serves_api=True)
@@ -191,5 +190,5 @@ def test_worker_with_data_of_pods_is_removed_only_with_consent_even_if_it_is_dow
     state = done(running(), report(2, is_control=False, pod_data=("volume claim shop/db",)))
     state = done(state, MarkHostDown(id=2, why=""))
     with pytest.raises(RefusedError, match="only h2 has volume claim shop/db"):
-        finish(host_removal(state, state.hosts[2], lose_data=False))
-    assert done(state, finish(host_removal(state, state.hosts[2], lose_data=True))).hosts[2].removed
+        host_removal(state, state.hosts[2], lose_data=False)
+    assert done(state, host_removal(state, state.hosts[2], lose_data=True)).hosts[2].removed

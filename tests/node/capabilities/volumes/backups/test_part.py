@@ -602,9 +602,8 @@ async def test_live_backup_does_not_count_if_a_writer_arrives_after_the_request(
 
 @pytest.mark.tier(4)
 @pytest.mark.parametrize("was_back", [False, True])
-async def test_rescue_fails_at_level_4_too_if_the_host_was_back(site: Site, was_back: bool) -> None:
+async def test_rescue_fails_if_the_host_was_back(site: Site, was_back: bool) -> None:
     replica, down = site.replica, MarkHostDown(id=2, why="")
-    replica.restore(replace(replica.state, feature_level=4))
     site.rows(more=1)
     async with site.daemon():
         await site.does()

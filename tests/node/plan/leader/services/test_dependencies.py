@@ -135,13 +135,12 @@ def test_upgrade_waits_for_its_migration_and_is_taken_back_if_that_fails(code: i
     assert ("shop_db_1 exited with code 3" in world.state.services[1].upgrade_failure) == bool(code)
 
 
-def upgraded_twice(tries: int = 1, feature_level: int = 5) -> ServiceWorld:
+def upgraded_twice(tries: int = 1) -> ServiceWorld:
     """An upgrade of `web` is not finished, and the next one waits for a migration that runs."""
     world = both_upgraded("completed", launch=JOB)
     go_on(world)
     end_job(world, 0)
     assert go_on(world)[0] == "upgraded"
-    world.state = replace(world.state, feature_level=feature_level)
     assert world.try_(UpgradeService(id=2, launch=replace(JOB, user="third")))
     for each in range(tries):
         assert world.try_(UpgradeService(id=1, launch=launch(user=f"third{each}")))
@@ -162,15 +161,6 @@ def test_failed_migration_leaves_the_upgrade_before_it_as_it_was(tries: int) -> 
     assert go_on(world) == ("active", ["new"])
     assert (world.serving(1), world.state.services[1].launch.user) == (serving, "new")
     assert "exited with code 3" in world.state.services[1].upgrade_failure
-
-
-def test_at_level_4_a_failed_migration_reinstates_the_unconfirmed_upgrade() -> None:
-    world = upgraded_twice(feature_level=4)
-    end_job(world, 3)
-    assert go_on(world) == ("upgraded", ["new"])
-    assert world.try_(RollBackUpgrade(id=1))
-    go_on(world)
-    assert go_on(world) == ("active", [None])
 
 
 def test_failed_migration_brings_back_the_container_that_a_failed_upgrade_has_stopped() -> None:
