@@ -279,7 +279,7 @@ class Consensus(LocalReplica):
             return
         saved = self.raft.saved_from(self._machine.index)
         if saved.snapshot is not None:
-            snapshot = Snapshot(saved.snapshot, await self._machine.encode())
+            snapshot = Snapshot(saved.snapshot, await self._snapshots.encode())
             try:
                 await self._offload(self._keep_old, f"recovery-{generation}", saved, snapshot)
             except (StoreFailedError, OSError) as error:
@@ -291,7 +291,7 @@ class Consensus(LocalReplica):
             return  # This start reads the barrier from the disk, so an earlier run has met it.
         saved = replace(raft.saved_from(self._machine.index), entries=())
         assert saved.snapshot is not None
-        snapshot = Snapshot(saved.snapshot, await self._machine.encode())
+        snapshot = Snapshot(saved.snapshot, await self._snapshots.encode())
         try:
             await self._offload(self._keep_old, f"format-{FEATURE_LEVEL}", saved, snapshot)
         except (StoreFailedError, OSError) as error:

@@ -26,6 +26,7 @@ from node.plan.leader.quotas.log_limit import ENTRY_BYTES, LogLimit
 from node.ports import Offload
 from node.runtime.logs import describe_error
 from node.runtime.supervisor import Supervisor
+from node.state import encode_state
 from node.store.errors import NewerStateError
 from protocol.ids import Index
 from protocol.raft.core import Raft
@@ -206,6 +207,12 @@ class Snapshots:
             raise
         return True
 
+    async def encode(self) -> bytes:
+        """Return the present state as a snapshot in the format of the log."""
+        machine = self.context.machine
+        snapshot: bytes = machine.old or await self.offload(encode_state, machine.state)
+        return snapshot
+
     async def _make(self) -> None:
         # The state is one immutable value, so encoding it in a thread is safe.
         async with self.lock:
@@ -215,7 +222,7 @@ class Snapshots:
             if state is None or raft is None or not raft.snapshot_index < index <= raft.applied_index:
                 return
             meta = raft.snapshot_meta(index)
-            encoded = await machine.encode()
+            encoded = await self.encode()
             await self.storage.save_snapshot(Snapshot(meta, encoded))
             self.index, self._bytes, self.made_at = index, size, self.now_ms()
             self._limit.note_made()

@@ -26,7 +26,7 @@ from node.ports import Offload
 from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error, trace_error
 from node.runtime.notify import notify
-from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, encode_state, is_sweeping, rehearse
+from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, is_sweeping, rehearse
 from node.state.clock import next_time
 from protocol.ids import Index
 from protocol.raft.messages import Entry, EntryKind
@@ -146,12 +146,6 @@ class StateMachine:
     def close(self) -> None:
         """End the child process that applies entries of earlier formats."""
         self._cores.close()
-
-    async def encode(self) -> bytes:
-        """Return the present state as a snapshot in the format of the log."""
-        assert self.state is not None
-        snapshot: bytes = self.old or await self._offload(encode_state, self.state)
-        return snapshot
 
     def install(self, index: Index, state: State, old: bytes | None = None) -> None:
         """Replace the state by that of a snapshot. `old` is that snapshot, if it has an earlier format."""

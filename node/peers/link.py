@@ -504,7 +504,9 @@ class Link:
             return why.encode()
         if not self._hooks.may_speak(node):
             return why.encode() if (why := self._hooks.why_removed(node)) else REFUSAL
-        return None if self._hooks.environment_of(node) in (None, caller.environment_id) else WRONG_ENVIRONMENT
+        # Certificates from release 0.1 name no environment until they are renewed.
+        environments = {self._hooks.environment_of(node), caller.environment_id} - {None}
+        return WRONG_ENVIRONMENT if len(environments) > 1 else None
 
     async def _serve_stranger(self, caller: PeerCaller, channel: Channel) -> None:
         if self._strangers.total() >= MAX_STRANGERS or self._strangers[caller.address] >= MAX_STRANGERS_PER_ADDRESS:

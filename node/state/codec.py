@@ -104,9 +104,13 @@ def format_of(data: bytes) -> int:
     reader = msgpack.Unpacker(BytesIO(data), read_size=READ_BYTES, max_buffer_size=0, strict_map_key=False)
     try:
         for _ in range(reader.read_map_header()):
-            if reader.unpack() == "feature_level":
-                return _numbers.decode(_skip(reader, data))
-            reader.skip()
+            name, value = reader.unpack(), _skip(reader, data)
+            if name == "version":
+                _check_version(_numbers.decode(value))
+            if name == "feature_level":
+                return _numbers.decode(value)
+    except NotAStateError:
+        raise
     except Exception as error:
         raise NotAStateError(f"not a state: {type(error).__name__}") from None
     return 1
@@ -164,7 +168,7 @@ def _check_version(version: int) -> None:
 
 def _check_level(level: int) -> None:
     if level != FEATURE_LEVEL:
-        raise NotAStateError(f"it has format {level}, and this release ({VERSION}) writes {FEATURE_LEVEL}")
+        raise NotAStateError(f"it has format {level}, and release {VERSION} has {FEATURE_LEVEL}: upgrade this node")
 
 
 def _outcomes(results: Mapping[str, Result]) -> dict[str, tuple[str, int | str | None]]:

@@ -168,10 +168,7 @@ class Txn:
 
     @property
     def feature_level(self) -> int:
-        """The cluster's feature level: the version of behaviour that all of its hosts support.
-
-        A handler whose behaviour changes in a release must branch on this, so that all hosts compute the same state.
-        """
+        """The format of the log. No handler branches on it."""
         return self._feature_level
 
     @property

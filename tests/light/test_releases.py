@@ -140,11 +140,11 @@ def test_hosts_are_upgraded_one_by_one_and_can_go_back_until_the_last(light: Lig
     first, second, last = make(light, previous, 3)
     says(run_node("cluster", "transfer-leader", last.name, "--url", first.url), 0)
     run_release(light, first, ROOT)
-    work([second, last], "beside")
-    eventually(lambda: services(first) == services(last), "the upgraded host follows")
+    stack = ask(last, "POST", STACKS, {"name": "beside"})["id"]
+    eventually(partial(shows, first, f"{STACKS}/{stack}"), "the upgraded host follows")
     refused = first.ask("POST", STACKS, {"name": "paused"})
     assert (refused.status, f"install release {VERSION} on h2, h3" in refused.body["detail"]) == (503, True)
-    assert "changes pause until these are upgraded: h2, h3" in status(first)
+    assert "changes pause while Corral is upgraded" in status(first)
 
     says(run_node("cluster", "transfer-leader", first.name, "--url", last.url), 0)
     refused = last.ask("POST", STACKS, {"name": "paused"})
@@ -156,7 +156,6 @@ def test_hosts_are_upgraded_one_by_one_and_can_go_back_until_the_last(light: Lig
     for node in (first, second, last):
         run_release(light, node, ROOT)
     check_upgraded(light, before)
-    assert f"level {FEATURE_LEVEL}, that of all hosts" in status(last)
 
     late = light.host(release=previous)
     light.launch(late, ["join", first.url, "--token", light.token, *late.flags()])

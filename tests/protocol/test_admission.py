@@ -135,9 +135,9 @@ def test_name_of_a_host_that_is_down_is_refused_with_the_way_out() -> None:
     assert "node host rm h2" in finding.try_
 
 
-def test_newer_release_and_foreign_address_are_warned_of() -> None:
-    findings = admission.check_facts(facts(feature_level=5, advertise="192.0.2.1"), CLUSTER, NOW)
-    assert [finding.check for finding in findings if finding.level == "warn"] == ["release", "address"]
+def test_foreign_address_is_warned_of() -> None:
+    findings = admission.check_facts(facts(advertise="192.0.2.1"), CLUSTER, NOW)
+    assert [finding.check for finding in findings if finding.level == "warn"] == ["address"]
 
 
 def test_vxlan_needs_neither_tun_nor_wireguard() -> None:
@@ -146,10 +146,10 @@ def test_vxlan_needs_neither_tun_nor_wireguard() -> None:
     assert not admission.check_overlay(kernel(vxlan=False), "vxlan").ok
 
 
-def test_cluster_below_the_oldest_feature_level_is_not_joined() -> None:
+def test_cluster_of_an_earlier_format_is_not_joined() -> None:
     findings = admission.check_info(msgspec.structs.replace(INFO, feature_level=3), FACTS, NOW)
     assert [finding.try_ for finding in findings if not finding.ok] == [
-        "install the cluster's release here, or upgrade the cluster first"
+        f"install release {INFO.version} on this host, or upgrade the cluster"
     ]
 
 

@@ -1134,8 +1134,8 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "migrated snapshot saved before the barrier",
-        "node.consensus.state_machine",
-        "self.old or await",
+        "node.consensus.snapshots",
+        "machine.old or await",
         "await",
         RELEASES,
     ),

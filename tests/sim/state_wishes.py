@@ -358,10 +358,7 @@ FIELDS: dict[str, Draw] = {
     ),
     "PortBinding.public": one_of(80, 53, 8080, 51820, 70_000),
     "PortBinding.private": one_of(80, 53, 8080),
-    **dict.fromkeys(("RaiseFeatureLevel.level", "feature_level"), one_of(FEATURE_LEVEL)),
-    "RaiseFeatureLevel.hosts": lambda wisher: tuple(
-        key for key, row in wisher.state.hosts.items() if row.removed is None
-    ),
+    **dict.fromkeys(("MigrateState.level", "feature_level"), one_of(FEATURE_LEVEL)),
     "HealthVerdict.container_id": lambda wisher: wisher.row("containers"),
     "HealthVerdict.starts": some(0, 2),
     "RewindTimers.rows": lambda wisher: tuple(

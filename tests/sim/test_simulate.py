@@ -19,7 +19,6 @@ import trio
 from node.commands import (
     ForgetVolume,
     InitCluster,
-    RaiseFeatureLevel,
     RecordVolumeHomes,
     RemoveServiceLink,
     ReportHealth,
@@ -155,7 +154,7 @@ def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what(seed: int
 @pytest.mark.tier(4)
 def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
-    elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
+    elsewhere = {*ELSEWHERE, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
     with effective_commands() as after_clock_change:  # In no random scene does the time of the log go back reliably.
         QuietStory(0, set_back_two_hours).run()
     here = COMMANDS - elsewhere - (after_clock_change & {RewindTimers})
@@ -183,7 +182,7 @@ def test_anything_can_be_asked_for_and_said(scene: str, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(4))
-def test_hosts_of_two_releases_work_together_until_all_are_upgraded(seed: int) -> None:
+def test_upgrade_to_a_later_format_survives_kills_at_each_step(seed: int) -> None:
     assert played(short(seed, scene="releases")).failure is None
 
 

@@ -8,7 +8,7 @@ import trio
 from hypothesis import given, strategies as st
 from trio.testing import MockClock
 
-from node.commands import Batch, CreateStack, RaiseFeatureLevel
+from node.commands import CreateStack, MigrateState
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import (
     EMPTY_RECORD,
@@ -233,26 +233,17 @@ async def test_member_ends_with_the_reason_when_there_is_no_earlier_state(autoju
 # A later release
 
 
-def raised(state: State, level: int = FEATURE_LEVEL + 1) -> RaiseFeatureLevel:
-    return RaiseFeatureLevel(level=level, hosts=tuple(host.id for host in state.hosts.values()))
-
-
-@pytest.mark.parametrize("is_batch", [False, True])
 async def test_member_that_comes_back_to_a_cluster_of_a_later_release_stops_where_that_begins(
-    is_batch: bool, autojump_clock: MockClock
+    autojump_clock: MockClock,
 ) -> None:
-    async with leading_alone(disk_with()) as consensus:
-        later = raised(consensus.state)
-    disk = founded_disk(
-        stack("before"), Batch(commands=(later, stack("within"))) if is_batch else later, stack("after")
-    )
+    disk = founded_disk(stack("before"), MigrateState(level=FEATURE_LEVEL + 1), stack("after"))
     disk.commit = disk.disk.saved.entries[-1].index
     saved = disk.disk.saved
     async with running(make_consensus(disk)) as consensus:
         await trio.sleep(60)
-        assert names(consensus) == (["before", "within"] if is_batch else ["before"])
+        assert names(consensus) == ["before"]
         assert not consensus.is_leader
-        assert f"uses feature level {FEATURE_LEVEL + 1}; this release knows {FEATURE_LEVEL}" in consensus.alarms[0]
+        assert "the log has a later format than this release's" in consensus.alarms[0]
         assert "upgrade this host" in consensus.alarms[0]
         assert consensus.problem == "release"
         with pytest.raises(Unavailable, match="upgrade this host to the release that the others run"):
@@ -263,7 +254,8 @@ async def test_member_that_comes_back_to_a_cluster_of_a_later_release_stops_wher
 async def test_running_member_stops_where_a_later_release_begins(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
         await consensus.submit(stack("before"))
-        await consensus.submit(raised(consensus.state))
+        with pytest.raises(Unavailable, match="later format"):
+            await consensus.submit(MigrateState(level=FEATURE_LEVEL + 1))
         with pytest.raises(Unavailable, match="upgrade this host"):
             await consensus.submit(stack("new"))
         assert names(consensus) == ["before"]

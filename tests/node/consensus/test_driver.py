@@ -12,7 +12,6 @@ from trio.testing import MockClock
 from node.commands import (
     CreateStack,
     Proposal,
-    RaiseFeatureLevel,
     RemoveHost,
     UpdateStack,
     encode_command,
@@ -20,15 +19,17 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.consensus.commit_notifier import MAX_NOTICE_DELAY
+from node.consensus.crash_loop import CrashLoopError
 from node.consensus.driver import Consensus
 from node.consensus.keepalives import DISK_TIMEOUT
 from node.consensus.proposals import MAX_PROPOSED_BYTES, SUBMIT
 from node.consensus.snapshots import EVERY_BYTES
+from node.migrations.cores import FoldError
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, RefusedError, State, history_id
 from node.peers.rpc import PeerCaller
 from node.ports import OutcomeUnknown, Unavailable
 from node.state import encode_state, state_digest
-from node.store.errors import NewerStateError, OldDataError
+from node.store.errors import NewerStateError
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind, Submit, SubmitReply, encode as encode_record
@@ -45,7 +46,6 @@ from protocol.raft.messages import (
     make_config,
 )
 from protocol.raft.vocabulary import DEFAULT_LIMITS, Snapshot, Timing
-from protocol.wire import OLDEST_FEATURE_LEVEL
 from tests.fakes.consensus import (
     ME,
     OTHER,
@@ -131,35 +131,13 @@ async def test_submit_refuses_what_fits_no_log_entry(autojump_clock: MockClock) 
         assert consensus.is_leader
 
 
-@pytest.fixture
-def late(monkeypatch: pytest.MonkeyPatch) -> CreateStack:
-    """A command that is marked as new in this release."""
-    monkeypatch.setattr(CreateStack, "SINCE", FEATURE_LEVEL)
-    return stack("shop")
-
-
-async def test_submit_refuses_what_hosts_of_earlier_releases_do_not_know(
-    late: CreateStack, autojump_clock: MockClock
+async def test_new_leader_refuses_nothing_for_a_pause_that_the_last_one_may_have_ended(
+    autojump_clock: MockClock,
 ) -> None:
-    async with leading_alone(founded_disk(feature_level=OLDEST_FEATURE_LEVEL)) as consensus:
-        with pytest.raises(RefusedError, match=r"h1 runs release 1: upgrade them first"):
-            await consensus.submit(late)
-        await consensus.submit(RaiseFeatureLevel(level=FEATURE_LEVEL, hosts=tuple(consensus.state.hosts)))
-        assert (await consensus.submit(late)).kind == "stack"
-
-
-async def test_who_may_not_know_the_clusters_feature_level_refuses_nothing_for_it(
-    late: CreateStack, autojump_clock: MockClock
-) -> None:
-    """A host that was away while the level rose, and a new leader that has not applied what the last one ordered."""
-    disk = founded_disk(feature_level=OLDEST_FEATURE_LEVEL)
-    disk.commit = disk.disk.saved.entries[-1].index
-    async with running(make_consensus(disk)) as consensus:
-        assert consensus.has_state
-        assert not consensus.is_current
-        with pytest.raises(Unavailable, match="has just started"):
-            await consensus.submit(late)
-        assert consensus._validate({"change": late}, 1) == {"change": None}
+    async with running(make_consensus(disk := founded_disk())) as consensus:
+        consensus._machine.install(disk.commit, msgspec.structs.replace(grown(1), feature_level=FEATURE_LEVEL - 1))
+        assert not consensus.leads_currently
+        assert consensus._validate({"change": stack("shop")}, 1) == {"change": None}
 
 
 async def test_largest_command_that_is_let_in_fits_a_log_entry(autojump_clock: MockClock) -> None:
@@ -486,28 +464,18 @@ async def test_snapshot_that_this_release_cannot_read_changes_nothing_on_disk_an
         assert follower.disk.disk.saved.snapshot is not None
 
 
-@pytest.mark.parametrize("has_snapshot", [False, True])
-async def test_log_or_snapshot_below_the_oldest_feature_level_is_refused_with_what_to_do(
-    has_snapshot: bool, autojump_clock: MockClock
-) -> None:
-    disk = founded_disk(feature_level=OLDEST_FEATURE_LEVEL - 1)
-    if has_snapshot:
-        state = encode_state(grown(1, feature_level=OLDEST_FEATURE_LEVEL - 1))
-        await disk.save_snapshot(Snapshot(SnapshotMeta(Index(100), Term(1), make_config([ME])), state))
-    with pytest.RaisesGroup(pytest.RaisesExc(OldDataError, match="CORRAL_SNAPSHOT_EVERY=1"), flatten_subgroups=True):
-        async with running(make_consensus(disk)):
-            await trio.sleep(60)
+async def test_host_whose_old_entries_cannot_be_folded_stops_and_leaves_its_disk(autojump_clock: MockClock) -> None:
+    def fail(level, snapshot, entries):
+        raise FoldError("the core has ended")
 
-
-async def test_leaders_snapshot_below_the_oldest_feature_level_is_not_saved(autojump_clock: MockClock) -> None:
-    follower = Follower(two_voters())
-    state = encode_state(grown(1, feature_level=OLDEST_FEATURE_LEVEL - 1))
-    meta = SnapshotMeta(Index(100), Term(2), make_config([ME, OTHER]))
-    with pytest.RaisesGroup(OldDataError, flatten_subgroups=True):
-        async with running(follower.consensus) as consensus:
-            consensus.deliver(OTHER, encode_message(SnapshotChunk(Term(2), meta, len(state), crc32(state), 0, state)))
+    disk = founded_disk(feature_level=FEATURE_LEVEL - 1)
+    disk.commit, saved = disk.disk.saved.entries[-1].index, disk.disk.saved
+    consensus = make_consensus(disk)
+    consensus._machine.fold = fail
+    with pytest.RaisesGroup(pytest.RaisesExc(CrashLoopError, match="the core has ended"), flatten_subgroups=True):
+        async with running(consensus):
             await trio.sleep(60)
-    assert follower.disk.disk.snapshot is None
+    assert disk.disk.saved == saved
 
 
 async def test_state_on_the_own_disk_that_a_later_release_wrote_ends_the_start_and_says_so(

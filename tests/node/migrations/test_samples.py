@@ -61,7 +61,7 @@ def differences(old, new, path=""):
         yield ".".join(each for each in path.split(".")[1:] if not each.isdigit())
 
 
-CHANGED = {"feature_level"}
+CHANGED = {"feature_level", "cluster.awaits_data_search"}
 """What the migrations change or drop in the samples."""
 
 

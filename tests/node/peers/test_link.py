@@ -145,7 +145,7 @@ async def test_request_is_answered_and_names_the_caller(tmp_path: Path) -> None:
         assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE) == A.encode() + b":x"
 
 
-@pytest.mark.parametrize(("says", "is_heard"), [(None, False), ("1a5", True), ("1a7", False)])
+@pytest.mark.parametrize(("says", "is_heard"), [(None, True), ("1a5", True), ("1a7", False)])
 async def test_host_whose_certificate_names_another_environment_is_refused(
     tmp_path: Path, says: str | None, is_heard: bool
 ) -> None:

@@ -47,7 +47,7 @@ def test_bytes_are_those_of_msgspec_without_what_is_at_its_default(make: Callabl
     written = {
         name: value
         for name, value in fields.items()
-        if name in ("version", "cluster") or value != getattr(default, name)
+        if name in ("version", "feature_level", "cluster") or value != getattr(default, name)
     }
     assert encode_state(state) == msgspec.msgpack.encode(
         {name: value for name, value in written.items() if value != {}}
@@ -79,9 +79,9 @@ def test_spoilt_bytes_are_a_msgspec_error_or_another_state(place: int, byte: int
         assert isinstance(decode_state(bytes(data)), State)
 
 
-@pytest.mark.parametrize(("field", "named"), [("version", "version 2000"), ("feature_level", "feature level 2000")])
+@pytest.mark.parametrize(("field", "named"), [("version", "version 2000"), ("feature_level", "format 2000")])
 def test_state_of_a_later_release_is_refused_with_advice_that_is_shown(field: str, named: str) -> None:
-    data = encode_state(msgspec.structs.replace(grown(1), **{field: 2000}))
+    data = msgspec.msgpack.encode(msgspec.msgpack.decode(encode_state(grown(1))) | {field: 2000})
     with pytest.raises(msgspec.ValidationError) as refused:
         decode_state(data)
     assert named in describe_error(refused.value)

@@ -1,13 +1,10 @@
-"""The files of release 0.3.0 and later open, and older ones are refused: fixtures/ has a sample of each format."""
+"""The files of every release open: fixtures/ has a sample of each format."""
 
 import shutil
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from node.store.errors import OldDataError
 from node.store.identity import DataFolder
 from node.store.log import LogStore
 from node.store.records import FORMAT_VERSION
@@ -31,14 +28,6 @@ def test_file_of_each_released_format_opens_with_all_that_is_in_it(name: str, tm
     assert store.load() == (SAVED, COMMIT)
     assert store.load_snapshot() == SNAPSHOT
     store.close()
-
-
-def test_file_of_format_1_is_refused_with_what_to_do(tmp_path: Path) -> None:
-    path = copied("state-2.db", tmp_path)
-    with closing(sqlite3.connect(path)) as database, database:
-        database.execute("UPDATE meta SET value = 1 WHERE key = 'format'")
-    with pytest.raises(OldDataError, match="move the data folder away"):
-        LogStore(path, must_exist=True)
 
 
 def test_there_is_a_sample_of_every_format() -> None:

@@ -52,13 +52,11 @@ async def test_new_host_is_the_only_voter_opens_all_secrets_and_may_take_a_name_
         await restored(BackingUp(), "new", now=0)
 
 
-@pytest.mark.parametrize(("level", "names"), [(4, []), (5, ["h1", "h2"])])
-async def test_given_up_hosts_are_recorded_until_the_cluster_is_resumed(level: int, names: list[str]) -> None:
+async def test_given_up_hosts_are_recorded_until_the_cluster_is_resumed() -> None:
     hosts = BackingUp()
-    hosts.replica.restore(replace(hosts.replica.state, feature_level=level))
     state = (await restored(hosts, "new", node_id(3))).state
     assert state.cluster.restore is not None
-    assert [host.name for host in state.cluster.restore.given_up] == names
+    assert [host.name for host in state.cluster.restore.given_up] == ["h1", "h2"]
     assert done(state, ResumeCluster()).cluster.restore == Restore(at=state.cluster.restore.at)
 
 
