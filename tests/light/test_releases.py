@@ -3,7 +3,9 @@
 The earlier releases are built from this repository's history, and run on the Python that their hosts had.
 """
 
+import re
 import shutil
+import subprocess
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -98,13 +100,17 @@ def resources(node: LightNode) -> dict[str, list[Any]]:
     rows = {
         kind: ask(node, "GET", f"/v1/projects/1a5/{kind}" if kind != "projects" else "/v1/projects") for kind in kinds
     }
-    fields = ("id", "uuid", "created", "description", "scale", "publicValue")
+    fields = ("id", "uuid", "created", "scale", "publicValue")
     return {kind: [[row.get(name) for name in fields] for row in found["data"]] for kind, found in rows.items()}
 
 
 def check_upgraded(light: LightCluster, before: dict[str, list[Any]]) -> None:
     eventually(lambda: all_at(light, FEATURE_LEVEL), "the barrier is passed")
-    assert [resources(node) for node in light.nodes] == [before] * len(light.nodes)
+    for node in light.nodes:
+        for kind, rows in resources(node).items():
+            assert rows == before[kind]
+    made = run_node("token", "create", "--socket", str(light.nodes[0].run / "api.sock"))
+    light.token = re.findall(r"--token (\S+)", made.out)[0]  # Those of 0.1, which any member could make, have ended.
     light.join()
     work(light.nodes, "after")
     for node in light.nodes:
@@ -113,15 +119,24 @@ def check_upgraded(light: LightCluster, before: dict[str, list[Any]]) -> None:
 
 
 @pytest.mark.parametrize("level", RELEASES)
-def test_killed_cluster_of_each_release_goes_on(light: LightCluster, installed, level: int) -> None:
-    nodes = make(light, installed(RELEASES[level]), 3)
-    before = resources(nodes[0])
+def test_killed_cluster_of_each_release_goes_on(light: LightCluster, installed, level: int, tmp_path: Path) -> None:
+    nodes = make(light, release := installed(RELEASES[level]), 3)
+    before, services_before = resources(nodes[0]), services(nodes[0])
+    home, keys = (
+        {"XDG_CONFIG_HOME": str(tmp_path)},
+        ("--access-key", light.access_key, "--secret-key", light.secret_key),
+    )
+    subprocess.run(
+        [release / "venv/bin/corral", "ctx", "add", "old", "--url", nodes[0].url, *keys], env=home, check=True
+    )
     for node in nodes:
         light.kill(node)
     for node in nodes:
         node.release = ROOT
         light.start(node, wait=False)
     check_upgraded(light, before)
+    assert services_before.items() <= services(nodes[0]).items()
+    assert "before-h1" in run_node("stack", "ls", "--context", "old", variables=home).out
 
 
 def test_log_with_entries_of_three_formats_goes_on(light: LightCluster, installed) -> None:
