@@ -60,8 +60,8 @@ class Kind(IntEnum):
     """Ask a host for the volumes on its disk; the reply is a list of node.ports.EngineVolume."""
     REMOVE_VOLUME = 21
     """Have a host remove the named volume; the reply is empty, or says why Docker has refused."""
-    WHEEL = 22
-    """Ask a host for a part of the wheel of an upgrade: node.capabilities.self_upgrade.wheel_store."""
+    ARCHIVE = 22
+    """Ask a host for a part of an upgrade's archive: node.capabilities.self_upgrade.archive_store."""
     PROBE_BRIDGE = 23
     """Ask a host to probe the caller's container bridge from its own: node.capabilities.monitoring.doctor.
 

@@ -1,4 +1,4 @@
-# Builds the wheel, the Debian packages and the image for a tag, and attaches them to a draft release.
+# Builds the archive, the bridge, the wheel, the Debian package and the image, and attaches them to a tag's draft release.
 # actionlint accepts this file, but it has never run on GitHub.
 name: Release
 
@@ -18,16 +18,16 @@ jobs:
       options: --privileged --init
       volumes: [/var/tmp]
     steps:
-      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git python3 python3-venv
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git python3 python3-venv xz-utils
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag is the version
         run: grep -Fx "VERSION = \"${GITHUB_REF_NAME#v}\"" node/config.py
+      - run: scripts/build bridge && cp scripts/install dist/
       - run: scripts/build wheel
-      - run: scripts/build deb --debian 12
-      - run: scripts/build deb --debian 13
+      - run: scripts/build deb
       - run: scripts/build image
       - run: cd dist && sha256sum -- * > SHA256SUMS
       - uses: actions/upload-artifact@v4

@@ -41,7 +41,7 @@ from node.api.derived.index import Index
 from node.api.existing_volumes import record_existing_volumes
 from node.api.pages import explorer
 from node.api.resources import methods, schemas
-from node.api.resources.command_line import has_ticket, read_command_line, send_package
+from node.api.resources.command_line import has_ticket, read_command_line, send_archive, send_package
 from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
 from node.api.resources.output import Json, check_revision, encode_in_pieces, is_listable, is_visible, render, role_for
@@ -57,7 +57,7 @@ from node.commands import AnyCommand, Batch
 from node.http.server.errors import JSON, ApiError, unavailable_error
 from node.http.server.messages import Request, Response
 from node.http.server.websocket import SocketServer
-from node.installation import wheels
+from node.installation import archives
 from node.membership.join_script import script
 from node.model import RefusedError, host_of_node
 from node.ports import Unavailable
@@ -269,20 +269,21 @@ class Api:
         return _json(status, msgspec.json.encode(body), headers)
 
     async def _handle_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
-        """Return the join script or its package; the join token replaces other credentials."""
+        """Return the join script or this release's archive; the join token replaces other credentials."""
         path = audited.path
-        if audited.method != "GET" or path.link not in (None, script.PINNED, wheels.NAME, wheels.DEPENDENCIES):
+        is_archive = (path.link or "").endswith(".tar.xz")
+        if audited.method != "GET" or not (is_archive or path.link in (None, script.PINNED)):
             return None
         token = path.id or ""
         if not script.is_valid_join_token(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
-        if path.link in (wheels.NAME, wheels.DEPENDENCIES):
-            return await send_package(path.link)
-        package, dependencies = await self._node.offload(wheels.digests)
+        if is_archive:
+            return await send_archive(path.link)
         if path.link == script.PINNED:
-            text = script.render_pinned(token, package)
+            text = script.render_pinned(token)
         else:
-            text = script.render_script(urls.base, token, audited.request.client, package, dependencies)
+            digest = await self._node.offload(archives.own_digest)
+            text = script.render_script(urls.base, token, audited.request.client, digest)
         headers = (("Content-Type", "text/x-sh; charset=utf-8"), ("Cache-Control", "no-store"))
         return Response(200, text.encode(), headers)
 

@@ -36,9 +36,9 @@ from node.capabilities.keys.secret_comparer import SecretComparer
 from node.capabilities.keys.secret_keys import KeyDistributor
 from node.capabilities.metadata.server import MetadataServer
 from node.capabilities.redeploys.redeployer import Redeployer
+from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.capabilities.self_upgrade.fallback import UpgradeFallback
 from node.capabilities.self_upgrade.upgrader import Upgrader
-from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.consensus.leader_loop import LeaderLoop
 from node.host.database_watch import DatabaseWatch
 from node.host.disk_watch import DiskWatch
@@ -81,9 +81,9 @@ class Node:
         """Detects clones: other machines that claim to be this host, with a copy of its data folder."""
         self._leader_loop = self._make_leader_loop(options)
         self._comparer = SecretComparer(base.me, base.seal_private, lambda: base.consensus.state, base.link)
-        self._wheels = WheelStore(folder.path / "upgrade", base.link, adapters.offload)
+        self._archives = UpgradeStore(folder.path / "upgrade", base.link, adapters.offload)
         trial = (self._is_healthy, self.stop, adapters.rng, options.is_trial)
-        self.upgrader = Upgrader(base.me, base.consensus, self._wheels, adapters.release, *trial)
+        self.upgrader = Upgrader(base.me, base.consensus, self._archives, adapters.release, *trial)
         """Upgrades Corral itself on this host."""
         self.operations: NodeOperations = self._make_operations()
         """The API actions on this node itself: diagnostics, leadership transfer, recovery and leaving."""
@@ -267,7 +267,7 @@ class Node:
             orchestrator=host.orchestrator,
             has_own_certificate=isinstance(membership.api_certificate, FileCertificateSource),
             balancers=host.counters,
-            wheels=self._wheels,
+            archives=self._archives,
             rejoin=membership.rejoiner.rejoin if membership.rejoiner else None,
             lookups=monitoring.lookups,
             join_secrets=membership.join_secrets,

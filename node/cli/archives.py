@@ -1,6 +1,6 @@
 """Unpacks a tar archive from a container, which may be hostile, without writing outside the destination.
 
-`TarFile.extract` is not used: its filters are missing in early releases of Python 3.11, and have had holes since.
+`TarFile.extract` is not used: its filters have had holes.
 Nothing is written through a symbolic link.  Owners, set-id bits, devices and pipes are left out.
 """
 

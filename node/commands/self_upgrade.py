@@ -7,16 +7,16 @@ rollout do not count.
 from typing import Literal
 
 from node.commands.command import Command
-from node.model import Wheel
+from node.model import CorralRelease
 from protocol.ids import NodeId
 
 
 class UpgradeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Start a rolling upgrade of all hosts to the release in `wheel`, whose file is on the host `source`."""
+    """Start a rolling upgrade of all hosts to `release`, whose archives are on the host `source`."""
 
     SUBMITTED_BY = "user"
 
-    wheel: Wheel
+    release: CorralRelease
     source: NodeId
 
 

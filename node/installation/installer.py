@@ -1,19 +1,18 @@
 """Installs Corral on a host: the packages that it needs, a release, and its commands.
 
-scripts/install and the join script run this from the wheel itself: `WHEEL [DEPENDENCIES.zip]`.  It starts and stops no
-node.  CORRAL_PLACE and CORRAL_BIN choose other folders than /opt/corral and /usr/local/bin.
+node.installation.bootstrap runs this from a temporary copy of the archive, which is its only argument.  It starts and
+stops no node.  CORRAL_PLACE and CORRAL_BIN choose other folders than /opt/corral and /usr/local/bin.
 """
 
 import os
 import shutil
 import subprocess
 import sys
-import zipfile
-from importlib.util import find_spec
 from pathlib import Path
 
-from node.installation.layout import BIN, DEFAULT_INSTALL_DIR, InstallDir
-from node.installation.releases import InstallError, install_release
+from node.config import VERSION
+from node.installation.layout import BIN, DEFAULT_INSTALL_DIR, InstallDir, InstallError
+from node.installation.releases import install_release
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES = {"docker": "docker.io", "nft": "nftables", "iptables": "iptables"}
@@ -26,18 +25,13 @@ DOCKER_PARTS = ("~n^docker-cli$!~v", "~n^docker-buildx$!~v")
 
 
 def main() -> None:
-    """Install the wheel that the arguments name, or exit with a message."""
+    """Install the archive that the argument names, or exit with a message."""
     install_dir = InstallDir(Path(os.environ.get("CORRAL_PLACE") or DEFAULT_INSTALL_DIR).absolute())
-    wheel, dependencies = Path(sys.argv[1]).absolute(), None
     try:
         _refuse_foreign(install_dir)
         _install_packages()
-        if len(sys.argv) > 2:
-            dependencies = wheel.parent / "dependencies"
-            with zipfile.ZipFile(sys.argv[2]) as archive:
-                archive.extractall(dependencies)
-        _print_status(f"installing {wheel.name} into {install_dir.path}")
-        install_dir.make_current(install_release(install_dir, wheel, dependencies))
+        _print_status(f"installing Corral {VERSION} into {install_dir.path}")
+        install_dir.make_current(install_release(install_dir, Path(sys.argv[1])))
         _print_status(link_commands(install_dir, Path(os.environ.get("CORRAL_BIN") or BIN), _search_path()))
     except InstallError as error:
         raise SystemExit(f"corral: {error}\n  try: {error.try_}, then this again") from None
@@ -64,7 +58,6 @@ def _refuse_foreign(install_dir: InstallDir) -> None:
 
 def _install_packages() -> None:
     missing = [package for name, package in PACKAGES.items() if shutil.which(name, path=_search_path()) is None]
-    missing += [] if find_spec("ensurepip") else [f"python3.{sys.version_info.minor}-venv"]
     names, has_apt = " ".join(missing), shutil.which("apt-get") is not None
     if missing and not has_apt:
         names = names.replace("docker.io", "Docker")

@@ -1,9 +1,9 @@
 """Where Corral is on a host, and what has put it there.
 
-    /opt/corral/releases/VERSION-DIGEST12/    a virtual environment for each release
+    /opt/corral/releases/VERSION-DIGEST12/    an unpacked archive for each release
     /opt/corral/current                       a link to one of them; the commands and the unit lead through it
 
-The place is found from the running environment, so it can be any folder.
+The place is found from the running release, so it can be any folder.
 """
 
 import os
@@ -13,25 +13,33 @@ from pathlib import Path
 from typing import Literal
 
 InstallMethod = Literal["installer", "deb", "image", "other"]
-"""How a virtual environment was installed; "other" means pipx, a checkout, or by hand."""
+"""How a release was installed; "other" means pipx, a checkout, or by hand."""
 
 DEFAULT_INSTALL_DIR = Path("/opt/corral")
 BIN = Path("/usr/local/bin")
 """The folder on the PATH that holds the links to Corral's commands."""
 INSTALLED_BY = "installed-by"
-"""Name of the file with a virtual environment's InstallMethod.  It is written last, and marks a release as complete."""
+"""Name of the file with a release's InstallMethod.  It is written last, and marks a release as complete."""
 _METHODS: tuple[InstallMethod, ...] = ("installer", "deb", "image")
 
 
+class InstallError(Exception):
+    """A release could not be installed; `try_` says what to try."""
+
+    def __init__(self, message: str, try_: str) -> None:
+        super().__init__(message)
+        self.try_ = try_
+
+
 def running_release() -> Path:
-    """Return the virtual environment of this process, with symlinks resolved."""
+    """Return the folder of this process's Python, with symlinks resolved."""
     return Path(sys.prefix).resolve()
 
 
-def installed_by(environment: Path | None = None) -> InstallMethod:
-    """Return how a virtual environment was installed; by default that of this process."""
+def installed_by(release: Path | None = None) -> InstallMethod:
+    """Return how a release was installed; by default that of this process."""
     try:
-        word = ((environment or running_release()) / INSTALLED_BY).read_text(errors="replace").strip()
+        word = ((release or running_release()) / INSTALLED_BY).read_text(errors="replace").strip()
     except OSError:
         return "other"
     return next((method for method in _METHODS if method == word), "other")
@@ -58,7 +66,7 @@ class InstallDir:
         return self.path.resolve() in path.resolve().parents
 
     def release(self, version: str, digest: str) -> Path:
-        """Return the folder for the wheel with this version and SHA-256; it need not exist."""
+        """Return the folder for the archive with this version and SHA-256; it need not exist."""
         return self.path / "releases" / f"{version}-{digest[:12]}"
 
     def releases(self) -> list[Path]:
@@ -82,7 +90,7 @@ class InstallDir:
             os.close(folder)
 
 
-def find_install_dir(environment: Path | None = None) -> InstallDir | None:
-    """Return the InstallDir of a virtual environment (default: this one), or None unless the installer created it."""
-    release = (environment or running_release()).resolve()
+def find_install_dir(release: Path | None = None) -> InstallDir | None:
+    """Return the InstallDir of a release (default: this one), or None unless the installer created it."""
+    release = (release or running_release()).resolve()
     return InstallDir(release.parent.parent) if installed_by(release) == "installer" else None

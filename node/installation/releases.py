@@ -1,66 +1,38 @@
-"""Installs a Corral wheel as a release: a virtual environment of its own, next to those of other versions.
+"""Installs an archive as a release: a folder of its own, next to those of other versions.
 
-Used by scripts/install, the join script and upgrades.  It never changes the `current` symlink or a complete release.  A
-package index is contacted only if the local wheels do not suffice.
+Used by the installer and by upgrades.  It never changes the `current` symlink or a complete release.
 """
 
 import ctypes
 import fcntl
-import hashlib
+import lzma
 import os
-import re
 import shutil
 import subprocess
-import sys
-import tempfile
-import zipfile
+import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from node.installation.layout import INSTALLED_BY, InstallDir, installed_by
-from node.installation.wheels import pack_dependencies
+from node.installation.archives import ARCHITECTURE, FOLDER, KEPT, read_manifest, verified_digest
+from node.installation.layout import INSTALLED_BY, InstallDir, InstallError, installed_by
 
-STEP_TIMEOUT = 1200.0
-"""Seconds for each program that is run; pip on a slow host with a slow index takes minutes."""
-MIN_FREE_BYTES = 300 * 1024 * 1024
-"""Bytes that must be free: a release takes some 100 MiB, and the daemon's log may be on the same disk."""
-_METADATA = re.compile(r"corral-([0-9][0-9A-Za-z.+]{0,63})\.dist-info/METADATA")
-
-
-class InstallError(Exception):
-    """A release could not be installed; `try_` says what to try."""
-
-    def __init__(self, message: str, try_: str) -> None:
-        super().__init__(message)
-        self.try_ = try_
+STEP_TIMEOUT = 600.0
+"""Seconds for each program that is run."""
+MIN_FREE_BYTES = 400 * 1024 * 1024
+"""Bytes that must be free: a release takes some 200 MiB, and the daemon's log may be on the same disk."""
 
 
-def wheel_version(wheel: Path) -> str:
-    """Return the version of a wheel of Corral, whatever the file is called; InstallError for other files."""
-    try_ = "a wheel from `scripts/build wheel`"
-    try:
-        with zipfile.ZipFile(wheel) as archive:
-            found = [match[1] for name in archive.namelist() if (match := _METADATA.fullmatch(name))]
-    except (OSError, zipfile.BadZipFile) as error:
-        raise InstallError(f"{wheel.name} cannot be read as a wheel: {error}", try_) from None
-    if len(found) != 1:
-        raise InstallError(f"{wheel.name} is no wheel of Corral", try_)
-    return found[0]
+def install_release(install_dir: InstallDir, archive: Path, *, room: int = MIN_FREE_BYTES) -> Path:
+    """Install an archive unless it is installed, and return the release's folder. Blocks for many seconds.
 
-
-def install_release(
-    install_dir: InstallDir, wheel: Path, dependencies: Path | None = None, *, room: int = MIN_FREE_BYTES
-) -> Path:
-    """Install a wheel unless it is installed, and return the release's folder. Blocks for up to minutes.
-
-    Dependencies come from the wheels in the folder `dependencies` and from the current release. If there is no current
-    release, the running virtual environment takes its place. `room` is the number of bytes that must be free. Raises
-    InstallError, and then leaves no part of the release.
+    `room` is the number of bytes that must be free. Raises InstallError, and then leaves no part of the release.
     """
-    version = wheel_version(wheel)
+    manifest = read_manifest(archive)
+    if manifest.architecture != ARCHITECTURE:
+        raise InstallError(f"{archive.name} is for {manifest.architecture}", f"the archive for {ARCHITECTURE}")
     try:
-        release = install_dir.release(version, hashlib.sha256(wheel.read_bytes()).hexdigest())
+        release = install_dir.release(manifest.version, verified_digest(archive))
         with _locked(release.parent):
             if installed_by(release) == "installer":
                 return release
@@ -69,13 +41,9 @@ def install_release(
                 why = f"a release needs {room >> 20} MiB in {install_dir.path}, and {free >> 20} MiB are free"
                 raise InstallError(why, "make room on that disk")
             try:
-                # Not in /tmp, which may be small, or in memory.
-                release.mkdir()
-                with tempfile.TemporaryDirectory(dir=release) as work:
-                    named = Path(shutil.copyfile(wheel, Path(work, f"corral-{version}-py3-none-any.whl")))
-                    for name, content in pack_dependencies(install_dir.current_release()):
-                        Path(work, name).write_bytes(content)
-                    _create_venv(release, named, dependencies)
+                _unpack(archive, release)
+                _run(release, "compileall", "-q", release / "lib")
+                _run(release, "node", "--version")
                 _mark_complete(release)
             except BaseException:
                 shutil.rmtree(release, ignore_errors=True)
@@ -101,34 +69,30 @@ def _locked(releases: Path) -> Iterator[None]:
         os.close(folder)
 
 
-def _create_venv(release: Path, wheel: Path, dependencies: Path | None) -> None:
-    """Create the virtual environment and install the wheel.  The wheel's folder is searched for dependencies too."""
-    release.chmod(0o755)
-    python = release / "bin" / "python"
-    if why := _run(wheel.parent, sys.executable, "-I", "-m", "venv", release):
-        raise InstallError(f"no virtual environment could be made in {release}: {why}", "install python3-venv")
-    pip = (python, "-I", "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", wheel)
-    links = [f"--find-links={each}" for each in (wheel.parent, dependencies) if each is not None]
-    if _run(wheel.parent, *pip, *links, "--no-index") and (why := _run(wheel.parent, *pip, *links)):
-        try_ = 'let this host reach a package index, or see "Hosts without a package index" in docs/guides/upgrading.md'
-        raise InstallError(f"pip could not install Corral with what it needs: {why}", try_)
-    if why := _run(wheel.parent, python, "-I", "-m", "node", "--version"):
-        raise InstallError(f"this release does not run on this host: {why}", "another release, or another Python")
+def _unpack(archive: Path, release: Path) -> None:
+    def strip_folder(member: tarfile.TarInfo, path: str) -> tarfile.TarInfo | None:
+        return tarfile.data_filter(member.replace(name=member.name.removeprefix(f"{FOLDER}/")), path)
 
-
-def _run(work: Path, *words: str | Path) -> str:
-    """Run a program, and return the last line of its output if it fails, or else nothing."""
     try:
-        done = subprocess.run(
-            words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-            errors="replace", env={**os.environ, "TMPDIR": str(work)}, umask=0o022, timeout=STEP_TIMEOUT, check=False,
-        )  # fmt: skip
-    except subprocess.TimeoutExpired as error:
-        last_line = (error.stdout or b"").decode(errors="replace").strip().rpartition("\n")[2][:300]
-        return f"not done after {STEP_TIMEOUT:.0f} s: {last_line or 'it has printed nothing'}"
-    if done.returncode == 0:
-        return ""
-    return done.stdout.strip().rpartition("\n")[2][:300] or f"exit code {done.returncode}"
+        with lzma.open(archive) as file, tarfile.open(fileobj=file, mode="r|") as tar:
+            tar.extractall(release, filter=strip_folder)
+    except (lzma.LZMAError, EOFError, tarfile.TarError) as error:
+        raise InstallError(f"{archive.name} is damaged: {error}", "copy or download it again") from None
+    shutil.copyfile(archive, release / KEPT).chmod(0o644)
+    for folder, _, _ in release.walk():
+        folder.chmod(0o755)  # Whatever the umask is.
+
+
+def _run(release: Path, module: str, *words: str | Path) -> None:
+    """Run a module with the release's Python; InstallError with the last line of its output if it fails."""
+    argv = [release / "bin" / "python", "-I", "-m", module, *words]
+    try:
+        subprocess.check_output(
+            argv, stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT, umask=0o022, timeout=STEP_TIMEOUT
+        )
+    except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
+        why = (error.output or b"").decode(errors="replace").strip().rpartition("\n")[2][:300] or error
+        raise InstallError(f"this release does not run on this host: {why}", "another release") from None
 
 
 def _mark_complete(release: Path) -> None:

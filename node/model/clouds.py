@@ -37,8 +37,8 @@ class MachineSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """TCP ports that the provider's firewall lets in, besides Corral's."""
     join_url: str
     """The URL of the node through which the machine joins the cluster."""
-    dependencies: str = ""
-    """The digest of the dependency bundle that the node at `join_url` serves."""
+    archive_digest: str = ""
+    """The SHA-256 of the archive that the node at `join_url` serves."""
 
 
 class MachineInstance(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -26,15 +26,31 @@ final. A rollback goes from `rolling-back` to `rolled-back`. Both end in `failed
 """
 
 
-class Wheel(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A release as a file; its bytes go from host to host, not through the log."""
+class ReleaseArchive(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """A release as a file for one architecture; its bytes go from host to host, not through the log."""
 
     digest: str
     """SHA-256, in hex."""
     size: int
     """In bytes."""
+    architecture: str = ""
+    """As `uname -m` prints it. Empty for the file of an upgrade that 0.5.0 began, which all hosts were given."""
+
+
+class CorralRelease(
+    msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """A release of Corral, with one archive for each architecture."""
+
     version: str
     feature_level: int
+    archives: tuple[ReleaseArchive, ...]
+
+    def archive_for(self, architecture: str) -> ReleaseArchive | None:
+        """Return the archive for hosts of an architecture, if there is one."""
+        return next((each for each in self.archives if each.architecture in (architecture, "")), None)
 
 
 class HostUpgrade(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -54,9 +70,9 @@ class ClusterUpgrade(
 
     number: int
     """Grows with each upgrade and each rollback, so that late reports of an earlier one do not count."""
-    wheel: Wheel
+    release: CorralRelease
     source: int
-    """The host that got the wheel from the client."""
+    """The host that got the archives from the client."""
     from_level: int
     """The cluster's feature level before."""
     since: int
@@ -86,7 +102,7 @@ class ClusterUpgrade(
     @property
     def adds_features(self) -> bool:
         """Whether the new release has a higher feature level, whose features are off until the upgrade is finished."""
-        return self.wheel.feature_level > self.from_level
+        return self.release.feature_level > self.from_level
 
     def may_roll_back(self, feature_level: int) -> bool:
         """Whether the upgrade is not `finished`, and the previous releases can still run at `feature_level`."""

@@ -85,9 +85,7 @@ def _kind_of(error: BaseException) -> InvalidInput | None:
 
 def _is_tls(error: BaseException | None) -> bool:
     """Tell whether an error is a TLS failure; a peer that only closes the connection is none."""
-    if not isinstance(error, ssl.SSLError) or isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
-        return False
-    return "UNEXPECTED_EOF_WHILE_READING" not in str(error)  # Python 3.11.2 has no class of its own for it.
+    return isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError)
 
 
 def _describe(error: BaseException) -> str:

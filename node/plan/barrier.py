@@ -84,7 +84,7 @@ def is_barrier_due(
 
 def _to_later_format(state: State) -> ClusterUpgrade | None:
     upgrade = state.cluster.upgrade
-    return upgrade if upgrade is not None and upgrade.wheel.feature_level > state.feature_level else None
+    return upgrade if upgrade is not None and upgrade.release.feature_level > state.feature_level else None
 
 
 def _hosts(state: State) -> list[Host]:

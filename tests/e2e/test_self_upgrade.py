@@ -1,12 +1,10 @@
 """`node upgrade` on three hosts, while containers on each ask for names and pages of the others."""
 
-import hashlib
 import json
 import signal
 import subprocess
 import sys
-import zipfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -25,7 +23,7 @@ from scripts.lightlib.cluster import ROOT
 from scripts.lightlib.releases import PREVIOUS, SYSTEM_PYTHON, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
 from tests.e2e.test_database import SERVER, Database
-from tests.fakes.releases import CANNOT_START, write_wheel
+from tests.fakes.releases import CANNOT_START, write_archive, write_wheel
 from tests.labs import install_docker_compose, own_lab
 
 pytestmark = pytest.mark.tier(4)
@@ -79,45 +77,21 @@ class Installed:
         current = {Path(each).name.partition("-")[0] for each in self.each_host(f"readlink {PLACE}/current")}
         return current | {each["version"] for each in self.cluster.cluster("h1")["members"]}
 
-    def stage(self, version: str, hosts: Sequence[str], **more: Any) -> Path:
-        """Return a wheel, which these hosts have as if they had installed it: that takes longer than all else here."""
-        wheel = write_wheel(self.wheels, version, **more)
-        release = InstallDir(Path(PLACE)).release(version, hashlib.sha256(wheel.read_bytes()).hexdigest())
-        for host in hosts:
-            self.cluster.lab.exec(host, ["cp", "-al", f"{PLACE}/current/.", str(release)])
-            there = self.cluster.lab.space(host).path(str(release))
-            _relocate(there)
-            with zipfile.ZipFile(wheel) as archive:
-                for name in ("node/config.py", "node/daemon.py"):
-                    [file] = there.glob(f"lib/*/site-packages/{name}")
-                    file.unlink()
-                    file.write_bytes(archive.read(name))
-        return wheel
-
     def level(self) -> Any:
         return self.cluster.cluster("h1")["featureLevel"]
-
-
-def _relocate(release: Path) -> None:
-    """Let the command in the copy of a release run that copy."""
-    program = release / "bin" / "corral"
-    program.unlink()
-    program.write_text(f'#!/bin/sh\nexec {PLACE}/releases/{release.name}/bin/python -P -m node "$@"\n')
-    program.chmod(0o755)
 
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
     """Release 1.0, installed once for all hosts."""
     folder = tmp_path_factory.mktemp("original")
-    return _install(folder, write_wheel(folder, "1.0"))
+    return _install(folder, write_archive(folder, "1.0"))
 
 
 def _install(folder: Path, wheel: Path, python: str = sys.executable) -> InstallDir:
     place = InstallDir(folder / "opt")
     release = Path(subprocess.check_output([python, "-c", INSTALL, place.path, wheel], cwd=ROOT, text=True).strip())
     place.make_current(release)
-    _relocate(release)
     return place
 
 
@@ -173,8 +147,8 @@ def test_broken_release_is_taken_back_and_a_good_one_reaches_all_hosts_without_a
     installed: Installed,
 ) -> None:
     cluster = installed.cluster
-    broken = installed.stage("1.1", HOSTS, edits=CANNOT_START)
-    good = installed.stage("1.2", HOSTS[1:], level=FEATURE_LEVEL + 1)
+    broken = write_archive(installed.wheels, "1.1", edits=CANNOT_START)
+    good = write_archive(installed.wheels, "1.2", level=FEATURE_LEVEL + 1)
     with undisturbed(installed):
         stopped = installed.upgrade("h2", broken)
         assert stopped.returncode == 1, stopped.stderr
@@ -204,7 +178,7 @@ def test_broken_release_is_taken_back_and_a_good_one_reaches_all_hosts_without_a
 
 def test_rollback_brings_all_hosts_back_without_a_failed_request(installed: Installed) -> None:
     with undisturbed(installed):
-        assert installed.upgrade("h1", write_wheel(installed.wheels, "1.2", level=FEATURE_LEVEL + 1)).returncode == 0
+        assert installed.upgrade("h1", write_archive(installed.wheels, "1.2", level=FEATURE_LEVEL + 1)).returncode == 0
         assert installed.versions() == {"1.2"}
         assert "rolled-back" in installed.upgrade("h2", "--rollback").stdout
         assert (installed.versions(), installed.level()) == ({"1.0"}, FEATURE_LEVEL)

@@ -1,12 +1,17 @@
-"""Wheels of made-up releases: the files of this checkout with another version, and perhaps a defect."""
+"""Made-up releases: the files of this checkout with another version and perhaps a defect, or only a manifest."""
 
 import io
+import json
+import tarfile
 import zipfile
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from node.config import FEATURE_LEVEL, VERSION
+from node.installation.archives import ARCHITECTURE
 from node.installation.wheels import make_wheel
+from scripts.buildlib import archiving
 
 CANNOT_START = {
     "node/daemon.py": ("        folder.acquire()\n", "        raise SystemExit('this release is broken')\n")
@@ -30,3 +35,22 @@ def write_wheel(
                 content = content.replace(old, new)
             made.writestr(name.replace(VERSION, version), content)
     return path
+
+
+def write_archive(folder: Path, version: str, **more: Any) -> Path:
+    """Return a real archive, with the options of `write_wheel`. The first one takes a minute, and needs a network."""
+    return archiving.write_archive(write_wheel(folder, version, **more), folder)
+
+
+def fake_archive(
+    version: str = "9.0", *, level: int = 7, architecture: str = ARCHITECTURE, files: Mapping[str, bytes] = {}
+) -> bytes:
+    """Return an archive with only a manifest and `files`, which are executable."""
+    manifest = json.dumps({"version": version, "feature_level": level, "architecture": architecture}).encode()
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:xz", preset=0) as tar:
+        for name, content in {"release.json": manifest, **files}.items():
+            member = tarfile.TarInfo(f"corral/{name}")
+            member.size, member.mode = len(content), 0o755
+            tar.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()

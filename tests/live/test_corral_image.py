@@ -11,7 +11,7 @@ import pytest
 
 from node.capabilities.monitoring.container_path import CHECK
 from node.config import Folders
-from node.installation import wheels
+from node.installation import archives
 from node.installation.container import IMAGE, docker_run_command
 from protocol.tokens import new_join_token, render_token
 from scripts.demolib.cluster import Cluster, eventually
@@ -230,11 +230,11 @@ def test_line_without_the_data_folder_makes_no_node_and_is_told_the_right_one(st
         story.sh("h2", "docker rm -f corral")
 
 
-def test_node_of_the_image_hands_out_its_wheel(story: Story) -> None:
+def test_node_of_the_image_hands_out_its_archive(story: Story) -> None:
     token = story.corral("h1", "token", "create", "-q").strip()
-    url = f"http://h1:8080/v1/scripts/{token}/{wheels.NAME}"
-    story.sh("h2", f"python -c \"import urllib.request as r; r.urlretrieve('{url}', '/run/got.whl')\"")
-    assert "node/web/dist/index.html" in story.sh("h2", "python -m zipfile -l /run/got.whl")
+    url = f"http://h1:8080/v1/scripts/{token}/{archives.NAME}"
+    story.sh("h2", f"python -c \"import urllib.request as r; r.urlretrieve('{url}', '/run/got.tar.xz')\"")
+    assert "node/web/dist/index.html" in story.sh("h2", "tar -tJf /run/got.tar.xz")
 
 
 def test_stopped_node_leaves_by_another_container(story: Story) -> None:

@@ -1,4 +1,4 @@
-"""The Debian package on a lab host without a package index: installed, upgraded, purged.
+"""The Debian package on a lab host: installed, upgraded, purged.
 
 No systemd runs there: `test_host_disk.py` shows what the package does with a running unit.
 """
@@ -17,6 +17,7 @@ from scripts.lablib.layout import REPO
 from tests.labs import own_lab
 from tests.live.packages import LATER, build, later_package
 
+KINDS = ("archive", "bridge", "deb", "disk", "wheel")
 CORRAL = "/usr/bin/corral"
 ENABLED = "/etc/systemd/system/multi-user.target.wants/corral.service"
 OWN_UNIT = "/etc/systemd/system/corral.service"
@@ -35,7 +36,7 @@ def deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
     system = platform.freedesktop_os_release()
     if system["ID"] != "debian":
         pytest.skip("the package is for Debian")
-    return build("deb", tmp_path_factory.mktemp("deb"), "--debian", system["VERSION_ID"])
+    return build("deb", tmp_path_factory.mktemp("deb"))
 
 
 @pytest.fixture
@@ -95,5 +96,5 @@ def test_package_is_installed_upgraded_and_purged_without_losing_data(lab: Lab, 
 
 def test_scripts_are_clean_for_shellcheck() -> None:
     folder = REPO / "scripts/buildlib"
-    scripts = [REPO / "scripts/conda", folder / "deb", folder / "disk", *folder.glob("deb-files/p*")]
+    scripts = [REPO / "scripts/conda", *(folder / kind for kind in KINDS), *folder.glob("deb-files/p*")]
     subprocess.run(["shellcheck", "--external-sources", "--exclude=SC2154", *scripts], cwd=REPO, check=True)

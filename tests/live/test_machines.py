@@ -12,7 +12,7 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import ground
 from scripts.lablib.systemd import SystemdHost
 from tests.labs import own_lab
-from tests.live.system_python import corral_on_system_python
+from tests.live.archives import corral_from_archive
 
 pytestmark = pytest.mark.tier(4)
 MOTO = "http://127.0.0.1:5055"
@@ -35,7 +35,7 @@ def test_machine_joins_with_its_user_data_and_goes_with_its_host(tmp_path: Path)
     with own_lab("machines", 2) as lab:
         cluster = Cluster(lab)
         lab.detach("h1", [sys.executable, "-P", "-m", "moto.server", "-p", "5055"], lab.log_path("h1", "moto"))
-        cluster.launch("h1", [corral_on_system_python(tmp_path), "start"])
+        cluster.launch("h1", [corral_from_archive(tmp_path), "start"])
         host = SystemdHost(lab, "h2")
 
         def ask(what: str) -> str:

@@ -1,4 +1,4 @@
-"""A host's life under a real systemd, without a package index: from the pasted line to `uninstall`."""
+"""A host's life under a real systemd: from the pasted line to `uninstall`."""
 
 import json
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from scripts.lablib.systemd import SystemdHost
 from tests.e2e.traces import LOOK
 from tests.e2e.traffic import check_traffic
 from tests.labs import own_lab
-from tests.live.system_python import corral_on_system_python
+from tests.live.archives import corral_from_archive
 
 pytestmark = pytest.mark.tier(4)
 
@@ -23,10 +23,10 @@ HELPERS = "pgrep -f 'dns[.]server|^wireguard[-]go'"
 INSIDE = "docker exec r-near sh -c 'cat /run/secrets/word && printf 1234 >/data/file && ping -c 1 -w 20 far'"
 INSTALL = """
 from pathlib import Path
-from node.installation import layout, releases, wheels
-Path("/run/other.whl").write_bytes(wheels.make_wheel() + bytes(1))
+from node.installation import archives, layout, releases
+Path("/run/other.tar.xz").write_bytes(archives.own_archive().read_bytes() + bytes(4))
 place = layout.find_install_dir()
-place.make_current(releases.install_release(place, Path("/run/other.whl")))
+place.make_current(releases.install_release(place, Path("/run/other.tar.xz")))
 """
 
 
@@ -108,7 +108,7 @@ def install_as_the_daemon_would(host: SystemdHost) -> None:
 def test_pasted_line_leaves_a_service_that_works_recovers_and_goes_without_a_trace(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    cluster.launch("h1", [corral_on_system_python(tmp_path), "start"])
+    cluster.launch("h1", [corral_from_archive(tmp_path), "start"])
     host = SystemdHost(cluster.lab, "h2")
     host.run("docker volume create mine")
     before = host.run(f"{FILES}; {LOOK}", check=False).stdout

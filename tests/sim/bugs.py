@@ -222,9 +222,9 @@ BUGS: tuple[Bug, ...] = (
         SELF_UPGRADE,
     ),
     Bug(
-        "a wheel below the cluster's level is taken",
+        "a release below the cluster's level is taken",
         "node.state.tables.self_upgrade",
-        "if wheel.feature_level < feature_level:",
+        "if release.feature_level < feature_level:",
         "if False:",
         SELF_UPGRADE,
     ),

@@ -14,7 +14,7 @@ from typing import Any
 from node import commands as c
 from node.capabilities.self_upgrade.plan import plan_own_upgrade
 from node.config import FEATURE_LEVEL
-from node.model import ClusterUpgrade, Done, Wheel
+from node.model import ClusterUpgrade, CorralRelease, Done, ReleaseArchive
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import MemberView
@@ -83,7 +83,7 @@ class SelfUpgradeStory:
         self._start()
         self._settle()
         assert self.upgrade.state == "upgraded", self.upgrade
-        assert {each.current for each in self.machines} == {self.upgrade.wheel.version}
+        assert {each.current for each in self.machines} == {self.upgrade.release.version}
 
     def _settle(self) -> None:
         self.is_calm = True
@@ -106,8 +106,9 @@ class SelfUpgradeStory:
 
     def _start(self) -> None:
         level = self.state.feature_level + self.rng.choice([0, 1] if self.is_calm else [-1, 0, 1, 1])
-        wheel = Wheel(digest="0" * 64, size=1, version=f"{level}.{self.now}", feature_level=level)
-        self._submit(c.UpgradeCluster(wheel=wheel, source=self.leader.node))
+        archives = (ReleaseArchive(digest="0" * 64, size=1),)
+        release = CorralRelease(version=f"{level}.{self.now}", feature_level=level, archives=archives)
+        self._submit(c.UpgradeCluster(release=release, source=self.leader.node))
 
     def _administer(self) -> None:
         if self.rng.random() < 0.4 or self.state.cluster.upgrade is None:
@@ -170,7 +171,7 @@ class SelfUpgradeStory:
 
     def _take_step(self, machine: Machine, upgrade: ClusterUpgrade) -> None:
         previous = upgrade.of_host(machine.id).previous or machine.running
-        target = previous if upgrade.is_rollback else upgrade.wheel.version
+        target = previous if upgrade.is_rollback else upgrade.release.version
         was_tried = upgrade.number in machine.tried
         step = plan_own_upgrade(
             upgrade, machine.id, is_managed=True, runs_target=machine.running == target, was_tried=was_tried

@@ -31,7 +31,7 @@ from node.capabilities.monitoring.problem_list import ProblemList
 from node.capabilities.monitoring.usage import HostUsageCache
 from node.capabilities.monitoring.usage_history import UsageHistory
 from node.capabilities.orchestrators.part import Orchestrator
-from node.capabilities.self_upgrade.wheel_store import WheelStore
+from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.capabilities.state_backups.part import StateBackups
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.repositories import Repositories
@@ -130,8 +130,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     backups: StateBackups
     restored: RestoredHosts
     """Contacts the other hosts after the cluster was restored from a backup."""
-    wheels: WheelStore
-    """Stores the Python wheel for an upgrade of Corral."""
+    archives: UpgradeStore
+    """Stores the archives for an upgrade of Corral."""
     balancers: BalancerCounters
     """Collects the counters of load balancers from the hosts."""
     bundle: Callable[[], Awaitable[bytes]]

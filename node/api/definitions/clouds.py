@@ -39,7 +39,7 @@ from node.capabilities.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSett
 from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKeys
 from node.config import is_loopback
 from node.http.server.errors import ApiError
-from node.installation.wheels import digests
+from node.installation.archives import own_digest
 from node.membership.join_script.user_data import labels_text
 from node.model import CloudMachine, SealedSecret
 from node.model.secret_purposes import cloud_purpose
@@ -153,7 +153,7 @@ def _create(call: Call, data: Input) -> Creation:
             labels=labels,
             open_ports=tuple(data.get("openPorts") or ()),
             join_url=url,
-            dependencies=(await call.node.offload(digests))[1],
+            archive_digest=await call.node.offload(own_digest),
         )
 
     return Creation(make_command)

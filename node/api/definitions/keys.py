@@ -32,7 +32,7 @@ from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
 from node.http.server.errors import ApiError
-from node.installation.wheels import digests
+from node.installation.archives import own_digest
 from node.membership.join_script.script import render_join_command
 from node.membership.join_script.user_data import render_user_data
 from node.model import Account, ApiKey, Environment, Issuer, JoinToken, MemberRole, host_of_node
@@ -208,13 +208,13 @@ def ca_digest(call: Call) -> bytes:
 
 
 def _join_instructions(call: Call, token: ParsedToken, uses: int | None) -> Values:
-    """Return the token, command, URL and user data for a new host; `digests` must have been called in a thread.
+    """Return the token, command, URL and user data for a new host; `own_digest` must have been called in a thread.
 
     Most clouds show user data to the machine's containers, so only a token whose `uses` end with that join has any.
     """
     text, url, ca = render_token(token), url_for_hosts(call), call.state.cluster.ca
-    command = render_join_command(url, text, digests(), ca)
-    user_data = render_user_data(url, text, digests(), ca) if uses == 1 else None
+    command = render_join_command(url, text, own_digest(), ca)
+    user_data = render_user_data(url, text, own_digest(), ca) if uses == 1 else None
     return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}", "userData": user_data}
 
 
@@ -225,7 +225,7 @@ async def _open_tokens(call: Call, text: str | None) -> None:
         row for row in rows if row and row.state == "active" and not _is_spent(call, row) and may_see_owned(call, row)
     ]
     if shown:
-        await call.node.offload(digests)
+        await call.node.offload(own_digest)
     await call.node.join_secrets.refresh(shown)
 
 
@@ -245,7 +245,7 @@ def _create_token(call: Call, data: Input) -> Creation:
     shown: dict[str, object] = {}
 
     async def seal(access: Access) -> AnyCommand:
-        await call.node.offload(digests)
+        await call.node.offload(own_digest)
         shown.update(_join_instructions(call, token, data.get("usesLeft")))
         try:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)

@@ -1,7 +1,7 @@
 """The upgrade of Corral itself: actions and a field of the `cluster` resource, for administrators.
 
-The new release is uploaded in parts, as a Python wheel.  Hosts run its code as root, so an upload needs credentials,
-and is refused over plain HTTP from another host.
+The new release is uploaded in parts, one archive for each architecture.  Hosts run its code as root, so an upload needs
+credentials, and is refused over plain HTTP from another host.
 """
 
 import base64
@@ -12,7 +12,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
-from node.capabilities.self_upgrade.wheel_store import WheelStore
+from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.commands import FinishClusterUpgrade, RollBackClusterUpgrade, UpgradeCluster
 from node.config import is_loopback
 from node.http.server.errors import ApiError
@@ -20,7 +20,7 @@ from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostU
 from node.plan.leader.self_upgrade import has_trouble
 
 MAX_PART_CHARS = 768 * 1024
-"""Most base64 characters in one uploaded part of the wheel."""
+"""Most base64 characters in one uploaded part of the archive."""
 MANUAL_UPGRADE_HINTS: Mapping[str, str] = {
     "deb": "it runs from the .deb: `apt install ./corral_*.deb` there, with the package of {release}",
     "image": "it runs from the image: `docker stop corral && docker rm corral`, then its `docker run` with {release}",
@@ -36,12 +36,12 @@ def upgrade_values(call: Call) -> Values | None:
         return None
     return {
         "type": "clusterUpgrade",
-        "digest": upgrade.wheel.digest,
+        "digest": upgrade.release.archives[0].digest,
         "hosts": [_host_values(call, upgrade, host) for host in call.state.hosts.values() if host.removed is None],
         "message": upgrade.message or None,
         "number": upgrade.number,
         "state": upgrade.state,
-        "version": upgrade.wheel.version,
+        "version": upgrade.release.version,
     }
 
 
@@ -49,16 +49,16 @@ def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
     own, member = upgrade.of_host(host.id), call.members.get(host.node)
     status: str = own.status
     message, version = own.message, member.version if member is not None else host.facts.node_version or None
-    has_target_version = version is not None and (version == upgrade.wheel.version) != upgrade.is_rollback
+    has_target_version = version is not None and (version == upgrade.release.version) != upgrade.is_rollback
     if status in ("waiting", "manual") and not upgrade.is_moving and has_target_version and _changes_version(upgrade):
         status, message = "done", ""  # It has joined later, or a person has upgraded it.
     elif status == "done" and upgrade.is_rollback and _had_version(upgrade, own.previous) and _changes_version(upgrade):
-        status, message = "skipped", "it has no earlier release: `node upgrade WHEEL` with the others' wheel brings it"
+        status, message = "skipped", "it has no earlier release: `node upgrade ARCHIVE` with the others' brings it"
     elif status == "manual":
-        release = "its previous release" if upgrade.is_rollback else f"release {upgrade.wheel.version}"
+        release = "its previous release" if upgrade.is_rollback else f"release {upgrade.release.version}"
         message = MANUAL_UPGRADE_HINTS.get(message, MANUAL_UPGRADE_HINTS["other"]).format(release=release)
     elif status in ("waiting", "ready") and not upgrade.is_moving and upgrade.state != "failed":
-        again = "node upgrade --rollback" if upgrade.is_rollback else "node upgrade WHEEL"
+        again = "node upgrade --rollback" if upgrade.is_rollback else "node upgrade ARCHIVE"
         status, message = "skipped", f"it was down, in trouble, or no member yet: run `{again}` again when it is well"
     elif status in ("waiting", "ready") and (not host.up or has_trouble(host, member)):
         message = "it is down or in trouble, and is left out if it stays so"
@@ -73,26 +73,26 @@ def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
 
 
 def _had_version(upgrade: ClusterUpgrade, release: str) -> bool:
-    return release.startswith(f"{upgrade.wheel.version}-")
+    return release.startswith(f"{upgrade.release.version}-")
 
 
 def _changes_version(upgrade: ClusterUpgrade) -> bool:
-    """Whether the version tells which hosts have the wheel; two builds may have the same one."""
+    """Whether the version tells which hosts have the release; two builds may have the same one."""
     return any(own.previous and not _had_version(upgrade, own.previous) for own in upgrade.hosts.values())
 
 
-def _why_wheel_forbidden(call: Call, row: Cluster) -> str | None:
+def _why_forbidden(call: Call, row: Cluster) -> str | None:
     if call.caller.is_unproven:
-        return "hosts run a wheel as root, so this needs an administrator's key even while access control is off"
+        return "hosts run this as root, so it needs an administrator's key even while access control is off"
     if not (call.caller.is_local or is_loopback(call.client) or call.urls.base.startswith("https:")):
-        return "hosts run a wheel as root, so it is not taken over plain HTTP: use https, or run this on a host"
+        return "hosts run this as root, so it is not taken over plain HTTP: use https, or run this on a host"
     return None
 
 
-def _wheels(call: Call) -> WheelStore:
+def _archives(call: Call) -> UpgradeStore:
     if (upgrade := call.state.cluster.upgrade) is not None and upgrade.is_moving:
         raise ApiError("Conflict", f"the cluster is {upgrade.state}: `node upgrade` shows how far it is")
-    return call.node.wheels
+    return call.node.archives
 
 
 async def _upload(call: Call, row: Cluster, data: Input) -> Cluster:
@@ -100,29 +100,25 @@ async def _upload(call: Call, row: Cluster, data: Input) -> Cluster:
         part = base64.b64decode(data["data"], validate=True)
     except ValueError:
         raise ApiError("InvalidFormat", "data is not base64", field="data") from None
-    await _wheels(call).add(data["digest"], data["offset"], part)
+    await _archives(call).add(data["digest"], data["offset"], part)
     return row
 
 
-def _finish(call: Call, row: Cluster, data: Input) -> FinishClusterUpgrade:
-    return FinishClusterUpgrade()
-
-
 def _upgrade(call: Call, row: Cluster, data: Input) -> Deferred:
-    wheels = _wheels(call)
+    archives, digests = _archives(call), [data["digest"], *(data.get("otherDigests") or ())]
 
     async def command(access: Any) -> UpgradeCluster:
-        return UpgradeCluster(wheel=await wheels.complete(data["digest"]), source=call.consensus.node)
+        return UpgradeCluster(release=await archives.complete(digests), source=call.consensus.node)
 
     return command
 
 
 _ACTIVE = frozenset({"active"})
-_DIGEST = define("string", CREATE | REQUIRED, max_length=64, description="the SHA-256 of the whole wheel, in hex")
+_DIGEST = define("string", CREATE | REQUIRED, max_length=64, description="the SHA-256 of the whole archive, in hex")
 
 UPGRADE_ACTIONS = (
-    Action("upload", _ACTIVE, input="wheelPart", output="cluster", answer=_upload, why_forbidden=_why_wheel_forbidden),
-    Action("upgrade", _ACTIVE, "clusterUpgradeInput", "cluster", command=_upgrade, why_forbidden=_why_wheel_forbidden),
+    Action("upload", _ACTIVE, input="archivePart", output="cluster", answer=_upload, why_forbidden=_why_forbidden),
+    Action("upgrade", _ACTIVE, "clusterUpgradeInput", "cluster", command=_upgrade, why_forbidden=_why_forbidden),
     Action(
         "rollback",
         _ACTIVE,
@@ -134,26 +130,26 @@ UPGRADE_ACTIONS = (
         "finishupgrade",
         _ACTIVE,
         output="cluster",
-        command=_finish,
+        command=lambda call, row, data: FinishClusterUpgrade(),
         when=lambda call, row: row.upgrade is not None and row.upgrade.state == "upgraded",
     ),
 )
 """The `cluster` actions that upgrade Corral.
 
-`upload` sends one part of the wheel, and `upgrade` then starts the upgrade with that wheel.  `rollback` returns to the
+`upload` sends one part of an archive, and `upgrade` then starts the upgrade.  `rollback` returns to the
 previous release.  `finishupgrade` confirms the upgrade, after which no rollback is possible.
 """
 CLUSTER_UPGRADES = (
     Definition(
-        id="wheelPart",
-        plural="wheelParts",
+        id="archivePart",
+        plural="archiveParts",
         fields={
             "data": define(
                 "string",
                 CREATE | REQUIRED,
                 max_length=MAX_PART_CHARS,
                 is_private=True,
-                description="this part of the wheel, in base64",
+                description="this part of the archive, in base64",
             ),
             "digest": _DIGEST,
             "offset": define(
@@ -161,7 +157,7 @@ CLUSTER_UPGRADES = (
                 CREATE,
                 default=0,
                 min=0,
-                description="the part's position in the wheel, in bytes; send all parts to one host, in order",
+                description="the part's position in the archive, in bytes; send all parts to one host, in order",
             ),
         },
         acl={"admin": "c"},
@@ -170,7 +166,12 @@ CLUSTER_UPGRADES = (
     Definition(
         id="clusterUpgradeInput",
         plural="clusterUpgradeInputs",
-        fields={"digest": _DIGEST},
+        fields={
+            "digest": _DIGEST,
+            "otherDigests": define(
+                "array[string]", CREATE | NULLABLE, description="those of the archives for further architectures"
+            ),
+        },
         acl={"admin": "c"},
         keeps_admin_rights=True,
     ),
@@ -178,7 +179,7 @@ CLUSTER_UPGRADES = (
         id="clusterUpgrade",
         plural="clusterUpgrades",
         fields={
-            "digest": define("string", description="the SHA-256 of the wheel"),
+            "digest": define("string", description="the SHA-256 of the first archive"),
             "hosts": define("array[hostUpgrade]"),
             "message": define("string", NULLABLE, description="why the upgrade failed"),
             "number": define("int", description="a counter that rises with each upgrade and each rollback"),
@@ -187,7 +188,7 @@ CLUSTER_UPGRADES = (
                 options=get_args(ClusterUpgradeState),
                 description="the state of the upgrade; `upgraded` can still be rolled back, `finished` cannot",
             ),
-            "version": define("string", description="the release in the wheel"),
+            "version": define("string", description="the new release"),
         },
         acl={"admin": "", "project": ""},
     ),

@@ -18,7 +18,7 @@ from node.auth.ring import SigningKeys
 from node.config import VERSION
 from node.http.server.errors import ApiError
 from node.http.server.messages import Response
-from node.installation import wheels
+from node.installation import archives, wheels
 
 _CLAIM = "package"
 
@@ -77,19 +77,25 @@ def has_ticket(audited: AuditedRequest, keys: SigningKeys, now: int) -> bool:
     return _CLAIM in (tickets.read(keys, token, now) or {})
 
 
-async def send_package(name: str = wheels.NAME) -> Response:
-    """Return an HTTP response that downloads either Corral's wheel or the zip archive of its dependencies.
-
-    `name` selects the file and becomes the download's file name: `wheels.NAME` for the wheel, `wheels.DEPENDENCIES` for
-    the archive. Raises ApiError 404 if this node cannot build the file.
-    """
+async def send_package() -> Response:
+    """Return the download of Corral's wheel; ApiError 404 if this node cannot build it."""
     try:
-        package = await trio.to_thread.run_sync(wheels.make_wheel if name == wheels.NAME else wheels.make_dependencies)
+        return _download(wheels.NAME, "application/zip", await trio.to_thread.run_sync(wheels.make_wheel))
     except wheels.NoPackageError as error:
         raise ApiError("Not Found", str(error)) from None
+
+
+async def send_archive(name: str | None) -> Response:
+    """Return the download of the archive `name`, for a joining host; ApiError 404 unless it is this node's own."""
+    if (path := archives.own_archive()) is None or name != archives.NAME:
+        raise ApiError("Not Found", f"this node has {archives.NAME if path else 'no archive'}")
+    return _download(archives.NAME, "application/x-xz", await trio.to_thread.run_sync(path.read_bytes))
+
+
+def _download(name: str, content_type: str, content: bytes) -> Response:
     headers = (
-        ("Content-Type", "application/zip"),
+        ("Content-Type", content_type),
         ("Content-Disposition", f'attachment; filename="{name}"'),
         ("Cache-Control", "no-store"),
     )
-    return Response(200, package, headers)
+    return Response(200, content, headers)

@@ -22,7 +22,6 @@ from node.capabilities.clouds import plan as plan
 from node.capabilities.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, connect
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import ClaimMachine, ReportMachine
-from node.installation.wheels import digests
 from node.membership.join_script.user_data import render_user_data
 from node.model import CloudMachine, RefusedError
 from node.parts import Part
@@ -63,8 +62,6 @@ class CloudMachines:
     connect: Callable[[str, CloudSettings], Cloud] = connect
     """Builds a cloud driver from its name and settings."""
     offload: Offload = in_thread
-    digests: Callable[[], tuple[str, str]] = digests
-    """Returns the digests of the Corral package that new machines install, and of its dependencies."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _for_machines: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_CONCURRENT_CALLS))
     _for_api: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_CONCURRENT_CALLS))
@@ -154,13 +151,13 @@ class CloudMachines:
 
         All preparation that can fail precedes the claim. The join token's secret is never stored in the state.
         """
-        package, ca = (await self._call(self.digests))[0], self.replica.state.cluster.ca
+        ca = self.replica.state.cluster.ca
         token, now = (
             new_join_token(f"1a{row.host_environment_id}", hashlib.sha256(ca).digest(), self.rng),
             self.now_ms(),
         )
         user_data = render_user_data(
-            row.join_url, render_token(token), (package, row.dependencies), ca, name=row.name, labels=row.labels
+            row.join_url, render_token(token), row.archive_digest, ca, name=row.name, labels=row.labels
         )
         claim = ClaimMachine(
             id=row.id,

@@ -24,6 +24,7 @@ KEPT_TEXTS: Mapping[str, str] = {
     "Cluster": "id overlay_network",
     "ConsensusView": "node role leader voters learners",
     "Container": "name sidekick address",
+    "CorralRelease": "version",
     "ContainerStatus": "external_id",
     "Environment": "name kubernetes_version",
     "FollowerView": "state",
@@ -36,7 +37,6 @@ KEPT_TEXTS: Mapping[str, str] = {
     "Service": "name vip",
     "Sidekick": "name",
     "Stack": "name",
-    "Wheel": "version",
 }
 """By class name: the space-separated names of the fields whose strings are not redacted.
 

@@ -1,1 +1,1 @@
-"""Upgrades of Corral itself: distributes the wheel, installs it and restarts the daemon."""
+"""Upgrades of Corral itself: distributes the archives, installs one and restarts the daemon."""

@@ -17,13 +17,14 @@ from typing import Literal, Protocol
 
 import trio
 
+from node.capabilities.self_upgrade.archive_store import ARCHIVE_PART, UpgradeStore
 from node.capabilities.self_upgrade.plan import UpgradeStep, plan_own_upgrade
-from node.capabilities.self_upgrade.wheel_store import WHEEL_PART, WheelStore
 from node.commands import ReportHostUpgrade
-from node.installation.layout import INSTALLED_BY, InstallDir, find_install_dir, installed_by
-from node.installation.releases import InstallError, install_release
+from node.installation.archives import ARCHITECTURE
+from node.installation.layout import INSTALLED_BY, InstallDir, InstallError, find_install_dir, installed_by
+from node.installation.releases import install_release
 from node.installation.trial import Trial
-from node.model import ClusterUpgrade, RefusedError, host_of_node
+from node.model import ClusterUpgrade, RefusedError, ReleaseArchive, host_of_node
 from node.parts import Part
 from node.peers.rpc import RpcError
 from node.ports import Replica, Unavailable
@@ -58,9 +59,9 @@ class Upgrader:
 
     me: NodeId
     replica: LinearizableReplica
-    wheels: WheelStore
+    archives: UpgradeStore
     running: Path
-    """The virtual environment (release directory) of this process."""
+    """The release folder of this process."""
     is_healthy: Callable[[], bool]
     stop: trio.Event
     """Setting this event shuts the daemon down."""
@@ -77,7 +78,7 @@ class Upgrader:
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
         run: Callable[..., Awaitable[None]] = self._run_trial if self.is_on_trial else self.run
-        handlers = WHEEL_PART.serve(self.wheels.answer)
+        handlers = ARCHIVE_PART.serve(self.archives.answer)
         return Part("upgrader", run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -113,10 +114,10 @@ class Upgrader:
     @property
     def _marker(self) -> Path:
         """Exists from this host's first step in an upgrade until it has tidied up."""
-        return self.wheels.folder / "open"
+        return self.archives.folder / "open"
 
     def _verdict(self, upgrade: ClusterUpgrade) -> Path:
-        return self.wheels.folder / f"trial-{upgrade.number}"
+        return self.archives.folder / f"trial-{upgrade.number}"
 
     def _plan(self) -> tuple[UpgradeStep, Path]:
         """Return the next step, and the release that this host is to run."""
@@ -125,7 +126,8 @@ class Upgrader:
             return "rest", self.running
         install_dir, target = find_install_dir(self.running), self.running
         if install_dir is not None and not upgrade.is_rollback:
-            target = install_dir.release(upgrade.wheel.version, upgrade.wheel.digest)
+            archive = upgrade.release.archive_for(ARCHITECTURE)
+            target = install_dir.release(upgrade.release.version, archive.digest if archive else "missing")
         elif install_dir is not None and (previous := upgrade.of_host(host.id).previous):
             target = self.running.with_name(previous)
         was_tried = self._verdict(upgrade).exists()
@@ -143,10 +145,10 @@ class Upgrader:
         if upgrade is None or step == "rest":
             return
         if step == "tidy":
-            await self.wheels.offload(_tidy, self.wheels.folder, self.running)
+            await self.archives.offload(_tidy, self.archives.folder, self.running)
             return
         try:
-            self.wheels.folder.mkdir(mode=0o700, exist_ok=True)
+            self.archives.folder.mkdir(mode=0o700, exist_ok=True)
             self._marker.touch()
             await self._perform(step, upgrade, target)
         except InstallError as error:
@@ -169,40 +171,44 @@ class Upgrader:
         elif not await self._stays_healthy(0 if install_dir.current_release() == target else PROVEN_AFTER):
             raise Unavailable("this host is not active yet")
         else:
-            await self.wheels.offload(install_dir.make_current, target)
+            await self.archives.offload(install_dir.make_current, target)
             await self._report(upgrade, "done")
 
     async def _install(self, upgrade: ClusterUpgrade, install_dir: InstallDir, target: Path) -> None:
         if installed_by(target) == "installer":
             return
         if upgrade.is_rollback:
-            raise InstallError(f"its previous release {target} is gone", "`node upgrade` with the wheel of that one")
-        await self._fetch(upgrade)
+            raise InstallError(f"its previous release {target} is gone", "`node upgrade` with the archive of that one")
+        if (archive := upgrade.release.archive_for(ARCHITECTURE)) is None:
+            try_ = "`node upgrade` with one archive for each architecture"
+            raise InstallError(f"it needs the archive for {ARCHITECTURE}", try_)
+        await self._fetch(upgrade, archive)
         log.info("installing release %s beside the running one", target.name)
-        wheel = self.wheels.path(upgrade.wheel.digest)
-        await trio.to_thread.run_sync(install_release, install_dir, wheel, abandon_on_cancel=True)
+        path = self.archives.path(archive.digest)
+        await trio.to_thread.run_sync(install_release, install_dir, path, abandon_on_cancel=True)
 
-    async def _fetch(self, upgrade: ClusterUpgrade) -> None:
-        """Get the wheel from the host that had it first, or from one that is ready."""
+    async def _fetch(self, upgrade: ClusterUpgrade, archive: ReleaseArchive) -> None:
+        """Get the archive from the host that had it first, or from one that is ready."""
         with suppress(RefusedError):
-            await self.wheels.complete(upgrade.wheel.digest)
+            await self.archives.complete([archive.digest])
             return None
         why = "no other host has it"
-        for _ in range(FETCH_ATTEMPTS):
+        for attempt in range(FETCH_ATTEMPTS):
             state = self.replica.state
             latest = state.cluster.upgrade or upgrade
             holders = [upgrade.source, *(int(each) for each, own in latest.hosts.items() if own.status == "ready")]
-            host = state.hosts.get(self.rng.choice(holders))
+            # A ready host may have another architecture.
+            host = state.hosts.get(upgrade.source if attempt % 2 else self.rng.choice(holders))
             try:
                 if host is not None and host.node != self.me:
-                    return await self.wheels.fetch(upgrade.wheel, host.node)
+                    return await self.archives.fetch(archive, host.node)
             except (RpcError, RefusedError) as error:
                 why = str(error)
             await trio.sleep(RETRY_AFTER)
-        raise InstallError(f"it did not get the wheel: {why}", "`node upgrade WHEEL` again")
+        raise InstallError(f"it did not get the archive: {why}", "`node upgrade ARCHIVE` again")
 
     async def _restart(self, trial: Trial) -> None:
-        await self.wheels.offload(write_private, trial.verdict, b"was interrupted before it was active")
+        await self.archives.offload(write_private, trial.verdict, b"was interrupted before it was active")
         if not self.stop.is_set():
             log.info("restarting with release %s", trial.release.name)
             self.trial = trial
@@ -220,7 +226,7 @@ class Upgrader:
 
 
 def _tidy(folder: Path, running: Path) -> None:
-    """Delete all releases but the running and the current one.  The wheel stays: it may be that of the next upgrade."""
+    """Delete all releases but the running and the current one.  Archives stay: they may be for the next upgrade."""
     if (install_dir := find_install_dir(running)) is not None:
         for release in {*install_dir.releases()} - {running, install_dir.current_release()}:
             (release / INSTALLED_BY).unlink()

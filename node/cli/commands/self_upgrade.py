@@ -4,7 +4,6 @@ The cluster runs the upgrade, so this command can be interrupted at any time. Th
 """
 
 import base64
-import hashlib
 import math
 import time
 from pathlib import Path
@@ -17,10 +16,11 @@ from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, follow_options, output_options
 from node.cli.output import Column, clean, render_table
+from node.cli.release_files import read_archives
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
 PART_BYTES = 512 * 1024
-"""Size of the chunks in which the wheel is uploaded."""
+"""Size of the chunks in which an archive is uploaded."""
 POLL_INTERVAL = 0.5
 UNREACHABLE_TIMEOUT = 300.0
 """Seconds that the polled node may be unreachable.
@@ -41,7 +41,7 @@ _STATUS_TEXTS = {
 }
 _NEXT_STEPS = {
     "upgraded": "`node upgrade --finish` turns new features on; until then `node upgrade --rollback` rolls back",
-    "failed": "`node upgrade WHEEL` tries again, `node upgrade --rollback` brings all hosts back",
+    "failed": "`node upgrade ARCHIVE` tries again, `node upgrade --rollback` brings all hosts back",
 }
 
 
@@ -49,45 +49,50 @@ _NEXT_STEPS = {
     "upgrade",
     cls=CliCommand,
     examples=(
-        "node upgrade corral-0.5.0-py3-none-any.whl",
+        "node upgrade corral-*-linux-*.tar.xz",
         "node upgrade",
         "node upgrade --finish",
         "node upgrade --rollback",
     ),
 )
-@click.argument("wheel", required=False, type=click.Path(path_type=Path))
+@click.argument("archives", metavar="[ARCHIVE]...", nargs=-1, type=click.Path(path_type=Path))
 @click.option("--rollback", is_flag=True, help="Roll all hosts back to their previous release.")
 @click.option(
-    "--finish", is_flag=True, help="Enable the new features, which rules out a rollback; with WHEEL, after the upgrade."
+    "--finish",
+    is_flag=True,
+    help="Enable the new features, which rules out a rollback; with ARCHIVE, afterwards.",
 )
 @follow_options(math.inf)
 @output_options()
 @connection_options()
 @pass_session
-def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: bool) -> None:
-    """Upgrade Corral on all hosts to the release in WHEEL; without it, show the progress.
+def command(session: ApiSession, archives: tuple[Path, ...], rollback: bool, finish: bool) -> None:
+    """Upgrade Corral on all hosts to the release in ARCHIVE; without it, show the progress.
+
+    Give one archive for each architecture of the hosts.
 
     Each host installs the release beside the running one.  Then they restart one at a time; containers, the overlay and
     DNS keep running.  A host on which the release does not work rolls back, and the upgrade stops.  Ctrl-C only stops
     this command: the upgrade continues.  For administrators.
     """
-    if rollback and (wheel is not None or finish):
-        raise click.UsageError("--rollback takes neither a wheel nor --finish")
-    if wheel is not None and finish and not session.settings.wait:
-        raise click.UsageError("--finish with a wheel has to wait for the upgrade")
+    if rollback and (archives or finish):
+        raise click.UsageError("--rollback takes neither an archive nor --finish")
+    if archives and finish and not session.settings.wait:
+        raise click.UsageError("--finish with an archive has to wait for the upgrade")
     session.client.warns_if_stale = False  # The leader changes during an upgrade.
     cluster = session.client.get(CLUSTER)
     if "transferleader" not in cluster["actions"]:
         raise CliError("upgrades are for administrators", try_="run this as root on a host")
-    if wheel is not None:
-        cluster = _act(session, "upgrade", {"digest": _upload(session, wheel)})
+    if archives:
+        first, *others = _upload(session, archives)
+        cluster = _act(session, "upgrade", {"digest": first, "otherDigests": others})
     elif rollback or finish:
         cluster = _finish_or_roll_back(session, cluster, "rollback" if rollback else "finishupgrade")
     if cluster["upgrade"] is None:
         session.printer.one({}, "this cluster has had no upgrade")
         return
     upgrade = _follow(session, cluster)
-    if wheel is not None and finish and upgrade["state"] == "upgraded":
+    if archives and finish and upgrade["state"] == "upgraded":
         upgrade = _act(session, "finishupgrade")["upgrade"]
     _show(session, upgrade)
     if finish:
@@ -109,7 +114,7 @@ def _act(session: ApiSession, action: str, body: Json | None = None) -> Json:
 def _finish_or_roll_back(session: ApiSession, cluster: Json, action: str) -> Json:
     """Finish the upgrade or roll it back; CliError if it is not in a state for that."""
     if (upgrade := cluster["upgrade"]) is None:
-        raise CliError("this cluster has had no upgrade", try_="`node upgrade WHEEL` begins one")
+        raise CliError("this cluster has had no upgrade", try_="`node upgrade ARCHIVE` begins one")
     if action not in cluster["actions"]:
         what = "there is no way back" if action == "rollback" else "there is nothing to finish"
         why = clean(f"the upgrade to {upgrade['version']} is {upgrade['state']}")
@@ -117,21 +122,19 @@ def _finish_or_roll_back(session: ApiSession, cluster: Json, action: str) -> Jso
     return _act(session, action)
 
 
-def _upload(session: ApiSession, wheel: Path) -> str:
-    """Send the wheel to the node, and return its digest."""
-    try:
-        content = wheel.read_bytes()
-    except OSError as error:
-        try_ = "name a file from `scripts/build wheel`; for a service: `node service upgrade STACK/NAME IMAGE`"
-        raise CliError(f"{wheel} cannot be read", error.strerror, try_) from None
-    if not content.startswith(b"PK"):
-        raise CliError(f"{wheel} is no wheel", try_="name a .whl file from `scripts/build wheel`")
-    digest = hashlib.sha256(content).hexdigest()
-    for offset in range(0, len(content), PART_BYTES):
-        part = base64.b64encode(content[offset : offset + PART_BYTES]).decode()
-        _act(session, "upload", {"digest": digest, "offset": offset, "data": part})
-    session.note(f"sent {wheel.name}, sha256 {digest}")
-    return digest
+def _upload(session: ApiSession, paths: tuple[Path, ...]) -> list[str]:
+    """Send the archives to the node, and return their digests."""
+    if missing := next((path for path in paths if not path.exists()), None):
+        try_ = "name a file from `scripts/build`; for a service: `node service upgrade STACK/NAME IMAGE`"
+        raise CliError(f"there is no file {missing}", None, try_)
+    archives = read_archives(paths).values()
+    for archive in archives:
+        content = archive.path.read_bytes()
+        for offset in range(0, len(content), PART_BYTES):
+            part = base64.b64encode(content[offset : offset + PART_BYTES]).decode()
+            _act(session, "upload", {"digest": archive.digest, "offset": offset, "data": part})
+        session.note(f"sent {archive.path.name}, sha256 {archive.digest}")
+    return [archive.digest for archive in archives]
 
 
 def _follow(session: ApiSession, cluster: Json) -> Json:

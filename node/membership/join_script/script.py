@@ -1,10 +1,10 @@
 """Renders the join script (`GET scripts/TOKEN`), and the one-line join command that downloads and runs it.
 
 The script is POSIX sh, needs a valid join token, and changes nothing before it knows that the host can join.  It never
-passes the token as an argument, which would show in the process list.  The command contains the script's digest, and
-the script the package's, so plain HTTP is enough.  The digest of the dependencies differs between nodes, so the command
-passes it as an argument.  Over HTTPS, curl sends the token only to a server that the system's trust store or the
-cluster's CA vouches for; the command carries that CA.  See docs/reference/api.md, "Adding hosts with a script".
+passes the token as an argument, which would show in the process list.  The command contains the digests of the script
+and of the archive, so plain HTTP is enough.  The archive differs between architectures, so its digest is an argument of
+the script.  Over HTTPS, curl sends the token only to a server that the system's trust store or the cluster's CA vouches
+for; the command carries that CA.  See docs/reference/api.md, "Adding hosts with a script".
 """
 
 import hashlib
@@ -13,7 +13,7 @@ import shlex
 import ssl
 
 from node.config import VERSION
-from node.installation import wheels
+from node.installation.bootstrap import SHELL_FUNCTIONS
 from node.model import State
 from node.plan.tokens import why_token_refused
 from protocol.admission import proof_of
@@ -34,15 +34,14 @@ def is_valid_join_token(state: State, text: str, now: int) -> bool:
     return why_token_refused(state, proof_of(token), now / 1000) is None
 
 
-def render_join_command(url: str, token: str, digests: tuple[str, str], ca: bytes, *, shell: str = "sudo sh") -> str:
+def render_join_command(url: str, token: str, archive: str, ca: bytes, *, shell: str = "sudo sh") -> str:
     """Return the shell line that downloads the join script from the node at `url`, verifies it and runs it.
 
-    `digests` has the SHA-256 of Corral's wheel and of its dependency bundle. `ca` is the DER certificate of the
-    cluster's CA, which verifies an HTTPS `url` if the new host's trust store does not.
+    `archive` is the SHA-256 of the archive that this node serves. `ca` is the DER certificate of the cluster's CA,
+    which verifies an HTTPS `url` if the new host's trust store does not.
     """
-    package, dependencies = digests
-    digest = hashlib.sha256(render_pinned(token, package).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
-    trust, curl, arguments = "", "curl -fsSL", f"{shlex.quote(url)} {dependencies}"
+    digest = hashlib.sha256(render_pinned(token).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
+    trust, curl, arguments = "", "curl -fsSL", f"{shlex.quote(url)} {archive}"
     if url.startswith("https:"):
         # A proxy may show another certificate than the node, and `--cacert` can replace the system's trust store.  So a
         # request without the token finds out which of the two applies.
@@ -56,27 +55,27 @@ def render_join_command(url: str, token: str, digests: tuple[str, str], ca: byte
     return f"""({trust}{fetch}; {verify}; printf %s "$s" | {shell} -s {arguments})"""
 
 
-def render_pinned(token: str, package: str) -> str:
+def render_pinned(token: str) -> str:
     """Return the node-independent script, to which the join command passes the node's URL as an argument."""
-    return render_script("", token, "", package)
+    return render_script("", token, "", "")
 
 
-def render_script(base: str, token: str, client: str, package: str, dependencies: str = "") -> str:
+def render_script(base: str, token: str, client: str, archive: str) -> str:
     """Return the join script, or raise ValueError if an argument has characters that are unsafe in it.
 
-    `base` is the node's URL as the joining host sees it, and `client` is that host's IP address. `package` and
-    `dependencies` are the SHA-256 digests of Corral's wheel and of its dependency bundle.
+    `base` is the node's URL as the joining host sees it, and `client` is that host's IP address. `archive` is the
+    SHA-256 of the node's archive.
     """
-    for word in (base, token, client, package, dependencies):
+    for word in (base, token, client, archive):
         if not _SAFE.match(word):
             raise ValueError("a word that does not belong into a script")
-    words = {"@BASE@": base, "@TOKEN@": token, "@CLIENT@": client, "@WHEEL@": wheels.NAME, "@DIGEST@": package}
-    words |= {"@BUNDLE@": wheels.DEPENDENCIES, "@DEPENDENCIES@": dependencies, "@VERSION@": VERSION}
+    words = {"@BASE@": base, "@TOKEN@": token, "@CLIENT@": client, "@DIGEST@": archive}
+    words |= {"@VERSION@": VERSION, "@FUNCTIONS@": SHELL_FUNCTIONS}
     return re.sub("|".join(words), lambda match: words[match[0]], _SCRIPT)
 
 
 _SCRIPT = """#!/bin/sh
-# Makes this host a member of a Corral cluster.  Arguments, if any: the URL of a node, the digest of its dependencies,
+# Makes this host a member of a Corral cluster.  Arguments, if any: the URL of a node, the digest of its archive,
 # and for https the cluster's CA certificate in PEM, with escaped line breaks.
 # It installs the release that runs there, and runs `corral join --detach`, which leaves a service.
 set -eu
@@ -87,15 +86,10 @@ export CATTLE_URL='@BASE@/v1'
 export DETECTED_CATTLE_AGENT_IP='@CLIENT@'
 [ $# = 0 ] || CATTLE_URL=$1/v1
 base=${CATTLE_URL%/v1}
-dependencies=${2:-@DEPENDENCIES@}
+digest=${2:-@DIGEST@}
 ca=${3:-}
 
-fail() {
-    printf 'corral: %s\\n' "$1" >&2
-    printf '  try: %s\\n' "$2" >&2
-    exit 1
-}
-
+@FUNCTIONS@
 find_corral() {
     # Another release is replaced, unless it is a package's.  Another program is called `node` too.
     for name in corral "$place/current/bin/corral" node; do
@@ -107,15 +101,7 @@ find_corral() {
     done
 }
 
-find_python() {
-    for python in python3 python3.15 python3.14 python3.13 python3.12 python3.11; do
-        ! "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || return 0
-    done
-    return 1
-}
-
 choose_trust() {
-    # The cluster's CA is for curl alone, since pip must verify its index by the system's trust store.
     cacert=
     if [ -n "$ca" ] && ! curl -sm 20 -o /dev/null "$CATTLE_URL/join"; then
         cacert=$work/ca.pem
@@ -129,25 +115,17 @@ fetch() {
         curl -fsS -o "$work/$1" --retry 5 ${cacert:+--cacert "$cacert"} -K -
 }
 
-has_digest() {
-    [ "$(sha256sum <"$work/$1")" = "$2  -" ]
-}
-
 install_corral() (
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     choose_trust
-    fetch @WHEEL@ || fail 'the node did not hand out its package' 'scripts/install: see docs/guides/install.md'
-    has_digest @WHEEL@ @DIGEST@ ||
-        fail 'the package was altered, or is of another release' 'get a new line from that node, and check the network'
-    set -- "$work/@WHEEL@"
-    if fetch @BUNDLE@ && has_digest @BUNDLE@ "$dependencies"; then
-        set -- "$@" "$work/@BUNDLE@"
-    else
-        echo 'corral: the dependencies from this node are not those that the line names; pip asks its index' >&2
-    fi
-    start='import sys; sys.path.insert(0, sys.argv[1]); from node.installation.installer import main; main()'
-    "$python" -I -c "$start" "$@" </dev/null
+    archive=corral-@VERSION@-linux-$(uname -m).tar.xz
+    fetch "$archive" ||
+        fail "the node did not hand out $archive: it has none if its architecture is another, or if pip installed it" \\
+            'a line from another node; or install that archive here with scripts/install, and run this again'
+    [ "$(sha256sum <"$work/$archive")" = "$digest  -" ] ||
+        fail 'the archive was altered, or is of another build' 'get a new line from that node, and check the network'
+    install_archive "$work/$archive"
 )
 
 [ "$(id -u)" = 0 ] || fail 'only root can join a host' 'pipe this script into: sudo sh'
@@ -156,10 +134,8 @@ docker version >/dev/null 2>&1 ||
     fail 'no Docker engine answers on this host' \\
         'apt-get install docker.io (on Debian 13 also docker-cli docker-buildx), start it, and run this again'
 
-place=${CORRAL_PLACE:-/opt/corral}
 corral=$(find_corral)
 if [ -z "$corral" ]; then
-    find_python || fail 'Corral is not installed, and it needs Python 3.11 or newer' 'install python3 first'
     [ ! -e /var/lib/corral/identity ] || fail 'this host is a member of a cluster already' 'corral leave first'
     install_corral
     corral=$place/current/bin/corral

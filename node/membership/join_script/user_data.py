@@ -28,7 +28,6 @@ prepare() {{
     command -v docker >/dev/null || missing='docker.io {" ".join(DOCKER_PARTS)}'
     command -v nft >/dev/null || missing="$missing nftables"
     command -v curl >/dev/null || missing="$missing curl"
-    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
     [ -z "$missing" ] || {{ apt-get update -q && apt-get install -qy $missing; }}
 }}
 """
@@ -47,14 +46,14 @@ def labels_text(labels: Mapping[str, str]) -> str:
 
 
 def render_user_data(
-    url: str, token: str, digests: tuple[str, str], ca: bytes, *, name: str = "", labels: Mapping[str, str] = {}
+    url: str, token: str, archive: str, ca: bytes, *, name: str = "", labels: Mapping[str, str] = {}
 ) -> str:
     """Return the cloud-config with which a machine joins through the node at `url`.
 
-    `digests` has the SHA-256 of Corral's wheel and of its dependency bundle. `ca` is the DER certificate to trust for
-    an HTTPS `url`. `name` and `labels` are for the new host; labels must be printable ASCII.
+    `archive` is the SHA-256 of that node's archive. `ca` is the DER certificate to trust for an HTTPS `url`.
+    `name` and `labels` are for the new host; labels must be printable ASCII.
     """
     variables = {"CATTLE_AGENT_IP": "auto", "CORRAL_HOST_NAME": name, "CATTLE_HOST_LABELS": labels_text(labels)}
     script = _START + "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items() if value)
-    script += _JOIN.format(line=render_join_command(url, token, digests, ca, shell="sh"))
+    script += _JOIN.format(line=render_join_command(url, token, archive, ca, shell="sh"))
     return _CONFIG + textwrap.indent(script, " " * 6)

@@ -15,12 +15,14 @@ from node.commands import (
     RollBackClusterUpgrade,
     UpgradeCluster,
 )
-from node.model import ClusterUpgrade, Done, Host, HostUpgrade, RefusedError, Wheel
+from node.model import ClusterUpgrade, CorralRelease, Done, Host, HostUpgrade, RefusedError
 from node.state.handlers import handles
 from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
-MAX_WHEEL_BYTES = 32 * 1024 * 1024
+MAX_ARCHIVE_BYTES = 128 * 1024 * 1024
+MAX_ARCHIVES = 3
+"""The most architectures in one upgrade."""
 MAX_MESSAGE = 500
 """Length at which a status or error message is cut, in characters."""
 DIGEST = re.compile(r"[0-9a-f]{64}")
@@ -31,17 +33,17 @@ _NAME = re.compile(r"[0-9][0-9A-Za-z.+-]{0,99}")
 
 @handles(UpgradeCluster)
 def upgrade_cluster(txn: Txn, command: UpgradeCluster) -> Done:
-    """Begin to upgrade all hosts to the release in `command.wheel`.
+    """Begin to upgrade all hosts to `command.release`.
 
     If an earlier upgrade was never finished, a rollback returns to the releases from before that earlier upgrade.
     """
-    _check_wheel(command.wheel, txn.feature_level)
+    _check_release(command.release, txn.feature_level)
     last = txn.cluster.upgrade
     if last is not None and last.is_moving:
         raise RefusedError("Conflict", f"the cluster is {last.state}: `node upgrade` shows how far it is")
     upgrade = ClusterUpgrade(
         number=1 if last is None else last.number + 1,
-        wheel=command.wheel,
+        release=command.release,
         source=host_by_node(txn, command.source).id,
         from_level=txn.feature_level,
         since=txn.at,
@@ -51,11 +53,15 @@ def upgrade_cluster(txn: Txn, command: UpgradeCluster) -> Done:
     return _put(txn, upgrade)
 
 
-def _check_wheel(wheel: Wheel, feature_level: int) -> None:
-    if not (DIGEST.fullmatch(wheel.digest) and _NAME.fullmatch(wheel.version) and 0 < wheel.size <= MAX_WHEEL_BYTES):
-        raise RefusedError("InvalidFormat", "this is no digest, version or size of a wheel", "digest")
-    if wheel.feature_level < feature_level:
-        why = f"release {wheel.version} has feature level {wheel.feature_level}, and the cluster uses {feature_level}"
+def _check_release(release: CorralRelease, feature_level: int) -> None:
+    archives = release.archives
+    are_files = all(DIGEST.fullmatch(each.digest) and 0 < each.size <= MAX_ARCHIVE_BYTES for each in archives)
+    if not (are_files and _NAME.fullmatch(release.version)):
+        raise RefusedError("InvalidFormat", "this is no digest, version or size of an archive", "digest")
+    if not 0 < len({each.architecture for each in archives}) == len(archives) <= MAX_ARCHIVES:
+        raise RefusedError("InvalidFormat", f"give one archive for each of at most {MAX_ARCHIVES} architectures")
+    if release.feature_level < feature_level:
+        why = f"{release.version} has feature level {release.feature_level}, and the cluster uses {feature_level}"
         raise RefusedError("Conflict", f"{why}: it could not read the cluster's state; take a later release")
 
 
@@ -72,7 +78,7 @@ def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done
     """
     last = _latest(txn)
     if not last.may_roll_back(txn.feature_level):
-        raise RefusedError("Conflict", f"the upgrade to {last.wheel.version} is finished: there is no way back")
+        raise RefusedError("Conflict", f"the upgrade to {last.release.version} is finished: there is no way back")
     back = replace(last, number=last.number + 1, state="rolling-back", is_rollback=True, message="")
     return _put(txn, replace(back, hosts=_rollback_targets(txn, last)))
 
@@ -133,7 +139,7 @@ def end_cluster_upgrade(txn: Txn, command: EndClusterUpgrade) -> Done:
 def _latest(txn: Txn, number: int | None = None) -> ClusterUpgrade:
     upgrade = txn.cluster.upgrade
     if upgrade is None:
-        raise RefusedError("Conflict", "this cluster has had no upgrade: `node upgrade WHEEL` begins one")
+        raise RefusedError("Conflict", "this cluster has had no upgrade: `node upgrade ARCHIVE` begins one")
     if number not in (None, upgrade.number):
         raise RefusedError("Conflict", "another upgrade or rollback has begun meanwhile")
     return upgrade

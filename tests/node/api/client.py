@@ -26,7 +26,7 @@ from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.monitoring.problem_list import ProblemList
 from node.capabilities.monitoring.usage import HostUsageCache
 from node.capabilities.monitoring.usage_history import UsageHistory
-from node.capabilities.self_upgrade.wheel_store import WheelStore
+from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.capabilities.state_backups.file import BackupHeader
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.inventory import VolumeInventory
@@ -197,7 +197,7 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
         "usages": HostUsageCache(Machine(), link, replica.now_ms),
         "volumes": VolumeInventory(replica, engine, EmptyHostsLink(NO_NODE)),
-        "wheels": WheelStore(Path(os.devnull), link, run_here),
+        "archives": UpgradeStore(Path(os.devnull), link, run_here),
     }
 
 

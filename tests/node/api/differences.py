@@ -10,7 +10,7 @@ DIFFERENCES = (
         "type (cluster|clusterMember|doctorInput|doctorReport|leaveInput|transferLeaderInput)",
         "Corral's own: what its nodes think of each other",
     ),
-    ("type (clusterUpgrade|clusterUpgradeInput|hostUpgrade|wheelPart)", "Corral's own: the upgrade of Corral itself"),
+    ("type (clusterUpgrade|clusterUpgradeInput|hostUpgrade|archivePart)", "Corral's own: the upgrade of Corral itself"),
     ("type (keyRotation|contactInput)", "Corral's own: new keys for gossip and sessions, and new addresses of hosts"),
     ("type (clusterAuthority|rotateCaInput|readmitInput|rejoinInput)", "Corral's own: the CA of its nodes"),
     ("type (catalogSource|knownCatalogSource)", "the entries of `catalog.url`, with a branch, a login and a state"),

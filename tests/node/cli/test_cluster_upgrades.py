@@ -1,8 +1,11 @@
-"""`node upgrade` against the real API on a replica in memory; tests/e2e/test_self_upgrade.py sends wheels."""
+"""`node upgrade` against the real API on a replica in memory; tests/e2e/test_self_upgrade.py sends archives."""
+
+from pathlib import Path
 
 from msgspec.structs import replace
 
 from node import commands as c
+from tests.fakes.releases import fake_archive
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.plan.leader.test_self_upgrade import START
@@ -16,10 +19,10 @@ def begin(served: Served, report: c.ReportHostUpgrade) -> None:
 
 def test_without_an_upgrade_there_is_nothing_to_show_or_finish(typed: Typed) -> None:
     assert typed("upgrade").out == "this cluster has had no upgrade\n"
-    assert "node upgrade WHEEL" in typed("upgrade", "--finish").err
+    assert "node upgrade ARCHIVE" in typed("upgrade", "--finish").err
     assert typed("upgrade", "--finish", "--rollback").code == 2
     assert "node service upgrade" in typed("upgrade", "web/nginx").err
-    assert "is no wheel" in typed("upgrade", "/dev/null").err
+    assert "is no archive" in typed("upgrade", "/dev/null").err
 
 
 def test_failed_upgrade_says_why_and_can_be_rolled_back(served: Served, typed: Typed) -> None:
@@ -35,3 +38,12 @@ def test_hosts_that_are_left_are_named_with_their_command(served: Served, typed:
     result = typed("upgrade")
     assert (result.code, "h1: it runs from the .deb: `apt install" in result.out) == (0, True)
     assert typed("upgrade", "--finish", "--json").json["state"] == "finished"
+
+
+def test_archives_must_be_intact_of_one_release_and_one_for_each_architecture(typed: Typed, tmp_path: Path) -> None:
+    for name, version, architecture in (("a", "9.0", "x86_64"), ("b", "9.0", "x86_64"), ("c", "9.1", "aarch64")):
+        (tmp_path / name).write_bytes(fake_archive(version, architecture=architecture))
+    for other in "bc":
+        assert f"{other} does not fit the others" in typed("upgrade", f"{tmp_path}/a", f"{tmp_path}/{other}").err
+    (tmp_path / "a.sha256").write_text(f"{'0' * 64}  a\n")
+    assert "a does not match a.sha256" in typed("upgrade", f"{tmp_path}/a").err

@@ -1,19 +1,21 @@
 """scripts/install in folders of the test's own; which commands a host gets."""
 
+import hashlib
 import os
 import shutil
 import subprocess
 import sys
-import zipfile
 from pathlib import Path
 
 import pytest
 
 from node.config import VERSION
 from node.installation import installer
+from node.installation.archives import NAME
+from node.installation.bootstrap import SHELL_FUNCTIONS
 from node.installation.installer import PACKAGES, link_commands
 from node.installation.layout import InstallDir
-from node.installation.wheels import NAME, make_wheel
+from tests.fakes.releases import fake_archive, write_archive
 
 pytestmark = pytest.mark.tier(2)
 
@@ -62,47 +64,65 @@ def test_link_yields_to_a_node_js_that_came_later(tmp_path: Path) -> None:
 
 
 def install(tmp_path: Path, *words: str, **more: str) -> subprocess.CompletedProcess[str]:
-    """Run scripts/install as a release file, with no index, and with no need for apt-get."""
+    """Run scripts/install as a release file, with no need for apt-get."""
     for name in PACKAGES:
         program(tmp_path / "stubs" / name)
     program(tmp_path / "stubs" / "id", "#!/bin/sh\necho 0")
-    variables = {"PATH": f"{tmp_path}/stubs:/usr/bin:/bin", "PIP_NO_INDEX": "1", "PIP_CONFIG_FILE": os.devnull}
+    variables = {"PATH": f"{tmp_path}/stubs:/usr/bin:/bin"}
     variables |= {"CORRAL_PLACE": str(tmp_path / "corral"), "CORRAL_BIN": str(tmp_path / "bin"), **more}
-    (tmp_path / NAME).write_bytes(make_wheel())
     words = (str(shutil.copy(INSTALL, tmp_path)), *words)
     return subprocess.run(words, env=variables, cwd="/", capture_output=True, text=True, check=False, umask=0o077)
 
 
+def offer(tmp_path: Path, python: str) -> None:
+    """Put an archive beside the script, with its checksum; `python` is the shell code of its interpreter."""
+    (tmp_path / NAME).write_bytes(content := fake_archive(files={"bin/python": f"#!/bin/sh\n{python}".encode()}))
+    (tmp_path / f"{NAME}.sha256").write_text(f"{hashlib.sha256(content).hexdigest()}  {NAME}\n")
+
+
 def test_folder_with_other_files_is_refused(tmp_path: Path) -> None:
+    offer(tmp_path, f'exec {sys.executable} "$@"')
     program(tmp_path / "corral" / "notes")
     done = install(tmp_path)
     assert (done.returncode, "has other files" in done.stderr) == (1, True), done.stderr
     assert os.listdir(tmp_path / "corral") == ["notes"]
 
 
-def test_wheel_without_an_installer_is_refused(tmp_path: Path) -> None:
-    with zipfile.ZipFile(tmp_path / "old.whl", "w") as wheel:
-        wheel.writestr("node/__init__.py", "")
-    done = install(tmp_path, str(tmp_path / "old.whl"))
-    assert (done.returncode, "is no wheel of Corral 0.4 or later" in done.stderr) == (1, True), done.stderr
+def test_nothing_runs_without_a_matching_checksum(tmp_path: Path) -> None:
+    assert "there is no archive" in install(tmp_path).stderr
+    offer(tmp_path, f"touch {tmp_path}/ran")
+    (tmp_path / f"{NAME}.sha256").write_text("0" * 64)
+    assert "does not match its checksum" in install(tmp_path).stderr
+    (tmp_path / f"{NAME}.sha256").unlink()
+    assert "there is no checksum file" in install(tmp_path).stderr
+    assert not (tmp_path / "ran").exists()
+
+
+def test_archive_whose_python_does_not_run_here_leaves_nothing(tmp_path: Path) -> None:
+    offer(tmp_path, "exit 126")
+    done = install(tmp_path)
+    assert (done.returncode, "the archive for its architecture" in done.stderr) == (1, True), done.stderr
+    assert not [*tmp_path.glob("corral.*"), *tmp_path.glob("corral")]
+
+
+def test_script_installs_as_the_join_script_does() -> None:
+    assert SHELL_FUNCTIONS in INSTALL.read_text()
 
 
 @pytest.mark.tier(4)
 def test_install_goes_over_a_plain_environment_and_over_itself(tmp_path: Path) -> None:
-    place, index = InstallDir(tmp_path / "corral"), tmp_path / "index"
+    place = InstallDir(tmp_path / "corral")
     program(place.path / "bin" / "corral")
     (place.path / "pyvenv.cfg").touch()
-    index.mkdir()
-    (index / NAME).write_bytes(make_wheel())
-    download = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3", "download", "--quiet", NAME]
-    subprocess.run(download, cwd=index, check=True)  # The installer takes the system's Python.
-    done = install(tmp_path, PIP_FIND_LINKS=str(index))
+    for name in ("python3", "pip"):
+        program(tmp_path / "stubs" / name, "#!/bin/sh\nexit 1")
+    write_archive(tmp_path, VERSION)
+    done = install(tmp_path)
     assert (done.returncode, "corral start --detach" in done.stdout) == (0, True), done.stderr
     assert all(each.stat().st_mode & 0o004 for each in (place.path / "releases").rglob("*")), "all users can run it"
     (first,) = place.releases()
 
-    (tmp_path / "newer").write_bytes(make_wheel() + b"\0")
-    done = install(tmp_path, str(tmp_path / "newer"))
+    done = install(tmp_path, str(write_archive(tmp_path, "9.0")))
     assert done.returncode == 0, done.stderr
     assert set(place.releases()) - {first} == {place.current_release()}
     unit = subprocess.check_output([tmp_path / "bin" / "corral", "install", "--print"], text=True)

@@ -214,7 +214,6 @@ def test_senders_without_number_are_not_remembered_without_end() -> None:
         (DecodeError("no"), True),
         (ssl.SSLCertVerificationError("no"), True),
         (ssl.SSLEOFError("gone"), False),
-        (ssl.SSLError(1, "[SSL: UNEXPECTED_EOF_WHILE_READING] unexpected eof while reading"), False),
         (ConnectionResetError(), False),
         (trio.BrokenResourceError(), False),
         (socket.gaierror(), False),

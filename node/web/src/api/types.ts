@@ -166,6 +166,12 @@ export interface ApiKey extends Resource {
   readonly whyRefused: string | null;
 }
 
+export interface ArchivePart extends Resource {
+  readonly data: string;
+  readonly digest: string;
+  readonly offset: number;
+}
+
 export interface AuditLog extends Resource {
   readonly accountId: string | null;
   readonly authType: "AdminAuth" | "BasicAuth" | "RegistrationToken" | "TokenAccount" | "TokenAuth" | null;
@@ -420,6 +426,7 @@ export interface ClusterUpgrade extends Resource {
 
 export interface ClusterUpgradeInput extends Resource {
   readonly digest: string;
+  readonly otherDigests: readonly string[] | null;
 }
 
 export interface ComposeConfig extends Resource {
@@ -2693,10 +2700,4 @@ export interface Webhook extends Resource {
   readonly name: string | null;
   readonly state: "active" | "removed";
   readonly url: string | null;
-}
-
-export interface WheelPart extends Resource {
-  readonly data: string;
-  readonly digest: string;
-  readonly offset: number;
 }

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from node.capabilities.keys.join_secrets import JoinSecrets
 from node.commands import SetSetting
-from node.installation.wheels import digests
+from node.installation.archives import own_digest
 from node.peers.rpc import LinkDownError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -79,7 +79,7 @@ async def test_command_has_the_address_that_the_cluster_was_told(told: str, url:
     replica.apply(SetSetting(name="api.host", value=told))  # The API checks the value; the state does not.
     made = await client.make(URL, {})
     assert made["command"].startswith(f"(s=$(curl -fsSL {url}/v1/scripts/{made['token']}/join.sh)")
-    assert made["command"].endswith(f"| sudo sh -s {url} {digests()[1]})")
+    assert made["command"].endswith(f"| sudo sh -s {url} {own_digest()})")
 
 
 async def test_token_at_its_limit_is_not_listed_as_active_and_one_without_options_has_none() -> None:

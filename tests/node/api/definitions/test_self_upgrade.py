@@ -9,18 +9,18 @@ from msgspec.structs import replace
 from node import commands as c
 from node.api.v1 import Api
 from node.auth.keys import SALT_BYTES, hash_secret
-from node.capabilities.self_upgrade.wheel_store import WheelStore
+from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.model import HostFacts
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, node_id
 from tests.node.api.client import Client, context_of
-from tests.node.capabilities.self_upgrade.test_upgrader import NOBODY, at_once, small_wheel
-from tests.node.plan.leader.test_self_upgrade import START
+from tests.node.capabilities.self_upgrade.test_upgrader import NOBODY, at_once, small_archive
+from tests.node.plan.leader.test_self_upgrade import START, upgrade_of
 
 pytestmark = pytest.mark.tier(2)
 
 CLUSTER = "/v1/clusters/cluster"
-CONTENT, DIGEST = small_wheel()
+CONTENT, DIGEST = small_archive()
 PART = {"digest": DIGEST, "data": base64.b64encode(CONTENT).decode()}
 
 
@@ -32,12 +32,12 @@ def client_of(folder: Path, *, environment_id: int | None = None, **how: bool) -
     hashed = hash_secret("secret", bytes(SALT_BYTES))
     replica.apply(c.CreateApiKey(uuid="k", environment_id=environment_id, public="key", secret_hash=hashed))
     client = Client(replica, key=None if how else ("key", "secret"), is_local=how.get("is_local", False))
-    wheels = WheelStore(folder, NOBODY, at_once)
-    client.api = Api(context_of(replica, wheels=wheels, audit=client.audited.append))
+    archives = UpgradeStore(folder, NOBODY, at_once)
+    client.api = Api(context_of(replica, archives=archives, audit=client.audited.append))
     return client, replica
 
 
-async def test_wheel_is_refused_over_plain_http_and_without_credentials(tmp_path: Path) -> None:
+async def test_archive_is_refused_over_plain_http_and_without_credentials(tmp_path: Path) -> None:
     for client, words in ((client_of(tmp_path)[0], "plain HTTP"), (client_of(tmp_path, is_open=True)[0], "key")):
         for action in ("upload", "upgrade"):
             answer = await client.post(f"{CLUSTER}?action={action}", PART)
@@ -47,9 +47,9 @@ async def test_wheel_is_refused_over_plain_http_and_without_credentials(tmp_path
 
 async def test_key_of_an_environment_can_do_nothing_and_sees_nothing(tmp_path: Path) -> None:
     client, replica = client_of(tmp_path, environment_id=5)
-    wheels = WheelStore(tmp_path, NOBODY, at_once)
-    await wheels.add(DIGEST, 0, CONTENT)
-    replica.apply(c.UpgradeCluster(wheel=await wheels.complete(DIGEST), source=ME))
+    archives = UpgradeStore(tmp_path, NOBODY, at_once)
+    await archives.add(DIGEST, 0, CONTENT)
+    replica.apply(c.UpgradeCluster(release=await archives.complete([DIGEST]), source=ME))
     for action in ("upload", "upgrade", "rollback", "finishupgrade"):
         answer = await client.post(f"{CLUSTER}?action={action}", PART)
         assert (answer.status, "administrators only" in answer.body["detail"]) == (403, True)
@@ -69,7 +69,7 @@ async def test_upgrade_is_audited_by_its_digest_and_names_the_hosts_that_are_lef
     replica.apply(c.EndClusterUpgrade(number=1))
     hosts = (await client.get(CLUSTER)).body["upgrade"]["hosts"]
     assert [host["status"] for host in hosts] == ["manual", "manual", "skipped"]
-    for host, words in zip(hosts, ("apt install", "docker run", "node upgrade WHEEL"), strict=True):
+    for host, words in zip(hosts, ("apt install", "docker run", "node upgrade ARCHIVE"), strict=True):
         assert words in host["message"]
     assert (await client.post(f"{CLUSTER}?action=finishupgrade")).body["upgrade"]["state"] == "finished"
 
@@ -90,3 +90,12 @@ async def test_host_that_has_joined_with_the_release_is_done_but_has_no_way_back
     replica.apply(c.RollBackClusterUpgrade())
     replica.apply(c.ReportHostUpgrade(node=node_id(4), number=2, status="done", running="9.0-joined"))
     assert (await statuses())[3] != shown
+
+
+async def test_upgrade_takes_an_archive_for_each_architecture(tmp_path: Path) -> None:
+    client, replica = client_of(tmp_path, is_local=True)
+    content, other = small_archive(architecture="riscv64")
+    for part in (PART, {"digest": other, "data": base64.b64encode(content).decode()}):
+        await client.post(f"{CLUSTER}?action=upload", part)
+    assert (await client.post(f"{CLUSTER}?action=upgrade", {"digest": DIGEST, "otherDigests": [other]})).status < 300
+    assert [each.digest for each in upgrade_of(replica.state).release.archives] == [DIGEST, other]

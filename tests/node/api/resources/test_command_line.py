@@ -13,7 +13,7 @@ from trio.testing import MockClock
 
 from node.auth import tickets
 from node.config import VERSION
-from node.installation.wheels import NAME, make_wheel
+from node.installation.wheels import NAME, make_wheel, package_digest
 from tests.fakes.file_server import FileServer, serve_files
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, KEYS, Client
@@ -112,3 +112,17 @@ async def test_pip_still_verifies_an_index_on_another_port_of_the_host(tmp_path:
         done = await run_pip(tmp_path, server, "--index-url", index.url)
     assert (done.returncode, "CERTIFICATE_VERIFY_FAILED" in done.stdout + done.stderr) == (1, True), done.stderr
     assert (len(server.requested), index.requested) == (1, [])
+
+
+@pytest.mark.tier(2)
+def test_package_installs_as_what_runs_here(tmp_path: Path) -> None:
+    (tmp_path / NAME).write_bytes(make_wheel())
+    words = ["install", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-index", "--target", "there", NAME]
+    subprocess.run([sys.executable, "-m", "pip", *words], cwd=tmp_path, check=True, timeout=120)
+    root = Path(__file__).parents[4]
+    for name in ("node/api/pages/static/explorer.js", "node/daemon.py", "dns/server.py", "protocol/raft/core.py"):
+        assert (tmp_path / "there" / name).read_bytes() == (root / name).read_bytes()
+    assert (tmp_path / "there" / "bin" / "corral").exists()
+    ask = "import sys; sys.path.insert(0, '.'); from node.installation import wheels; print(wheels.package_digest())"
+    said = subprocess.check_output([sys.executable, "-I", "-c", ask], cwd=tmp_path / "there", text=True, timeout=120)
+    assert said.strip() == package_digest(), "a host that was installed from it serves the same bytes"

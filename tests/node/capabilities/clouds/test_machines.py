@@ -84,8 +84,8 @@ class CloudSite(Site):
         return result
 
     def leader(self) -> CloudMachines:
-        me, digests = self.consensus.node, lambda: ("aa", "bb")
-        return CloudMachines(me, self, self.secrets, self.now_ms, self.rng, self.cloud.connect, self.call, digests)
+        me = self.consensus.node
+        return CloudMachines(me, self, self.secrets, self.now_ms, self.rng, self.cloud.connect, self.call)
 
     async def lead(self, seconds: float) -> None:
         """Lead for so long, or until the step that kills."""

@@ -1,8 +1,7 @@
 """A host's part in an upgrade, with releases that are only folders; tests/e2e/test_self_upgrade.py has real ones."""
 
 import hashlib
-import io
-import zipfile
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -11,22 +10,23 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.capabilities.self_upgrade.upgrader import PROVEN_AFTER, Upgrader
-from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir
-from node.installation.offered_wheel import MAX_FILES, MAX_UNPACKED_BYTES, describe_wheel
 from node.model import RefusedError
 from node.peers.file_transfer import PART_BYTES, PART_REQUEST
-from node.state.tables.self_upgrade import MAX_WHEEL_BYTES
+from node.state.tables.self_upgrade import MAX_ARCHIVE_BYTES, MAX_ARCHIVES
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
+from tests.fakes.releases import fake_archive
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, node_id
 from tests.node.host.test_agent import until
-from tests.node.plan.leader.test_self_upgrade import START, WHEEL, upgrade_of
+from tests.node.plan.leader.test_self_upgrade import ARCHIVE, RELEASE, START, upgrade_of
 
 pytestmark = pytest.mark.tier(2)
 
@@ -54,8 +54,8 @@ def release(folder: Path, name: str, method: str = "installer") -> Path:
 
 
 def upgrader_of(replica: Any, folder: Path, running: Path, *, is_healthy: bool = True) -> Upgrader:
-    wheels = WheelStore(folder / "upgrade", NOBODY, at_once)
-    upgrader = Upgrader(node_id(1), replica, wheels, running, lambda: is_healthy, trio.Event(), Random(1))
+    archives = UpgradeStore(folder / "upgrade", NOBODY, at_once)
+    upgrader = Upgrader(node_id(1), replica, archives, running, lambda: is_healthy, trio.Event(), Random(1))
     replica.listeners.append(lambda state, changes: upgrader.wakeup.set())
     return upgrader
 
@@ -72,7 +72,7 @@ async def daemon(replica: Replica, running: Path, *, is_healthy: bool = True) ->
 async def restarted(folder: Path) -> tuple[Replica, InstallDir, Path, Path]:
     """Return a host whose daemon has just stopped for its turn, with its old and its new release."""
     replica, place = Replica(grown(1)), InstallDir(folder)
-    old, new = release(folder, "1.0-old"), release(folder, f"9.0-{WHEEL.digest[:12]}")
+    old, new = release(folder, "1.0-old"), release(folder, f"9.0-{ARCHIVE.digest[:12]}")
     place.make_current(old)
     replica.apply(START)
     async with daemon(replica, old) as upgrader:
@@ -101,7 +101,7 @@ async def test_current_moves_once_the_new_release_is_healthy_and_the_old_one_goe
         await trio.sleep(60)
         assert (place.current_release(), place.releases()) == (new, [old, new])
         replica.apply(c.FinishClusterUpgrade())
-        (uploaded := tmp_path / "upgrade" / "next.whl").touch()
+        (uploaded := tmp_path / "upgrade" / "next.xz").touch()
         await until(lambda: [*new.parent.iterdir()] == [new])
         assert uploaded.exists()
     by_hand = release(tmp_path, "10.0-later")
@@ -128,70 +128,75 @@ async def test_host_of_a_package_says_so_and_does_nothing(autojump_clock: object
     assert upgrade_of(replica.state).of_host(1).message == "deb"
 
 
-async def test_host_that_gets_no_wheel_stops_the_upgrade(autojump_clock: object, tmp_path: Path) -> None:
+async def test_host_that_gets_no_archive_stops_the_upgrade(autojump_clock: object, tmp_path: Path) -> None:
     replica = Replica(grown(1))
     replica.apply(START)
     async with daemon(replica, release(tmp_path, "1.0-old")):
         await until(lambda: replica.status == "failed", seconds=60)
-    assert "did not get the wheel" in upgrade_of(replica.state).message
+    assert "did not get the archive" in upgrade_of(replica.state).message
 
 
-def small_wheel(name: str = "corral", level: int = 7) -> tuple[bytes, str]:
-    """Return what looks like a wheel of three parts, and its digest."""
-    file = io.BytesIO()
-    with zipfile.ZipFile(file, "w") as archive:
-        archive.writestr(f"{name}-9.0.dist-info/METADATA", bytes(2 * PART_BYTES))
-        archive.writestr("node/config.py", f'VERSION = "9.0"\nFEATURE_LEVEL = {level}\n')
-    return file.getvalue(), hashlib.sha256(file.getvalue()).hexdigest()
+async def test_host_without_an_archive_for_its_architecture_stops_the_upgrade_before_any_restart(
+    autojump_clock: object, tmp_path: Path
+) -> None:
+    replica = Replica(grown(1))
+    replica.apply(replace(START, release=replace(RELEASE, archives=(replace(ARCHIVE, architecture="other"),))))
+    async with daemon(replica, release(tmp_path, "1.0-old")) as upgrader:
+        await until(lambda: replica.status == "failed")
+    assert "one archive for each architecture" in upgrade_of(replica.state).message
+    assert (upgrade_of(replica.state).state, upgrader.trial) == ("failed", None)
 
 
-async def test_wheel_goes_from_host_to_host_and_other_bytes_are_not_kept(tmp_path: Path) -> None:
+def small_archive(version: str = "9.0", **more: Any) -> tuple[bytes, str]:
+    """Return an archive of three parts, and its digest."""
+    content = fake_archive(version, files={"noise": Random(1).randbytes(2 * PART_BYTES)}, **more)
+    return content, hashlib.sha256(content).hexdigest()
+
+
+async def test_archive_goes_from_host_to_host_and_other_bytes_are_not_kept(tmp_path: Path) -> None:
     class Link:
         async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
             return await source.answer(NOBODY, PART_REQUEST.decode(payload))
 
-    content, digest = small_wheel()
-    source, other = (WheelStore(tmp_path / name, Link(), at_once) for name in ("source", "other"))
+    content, digest = small_archive()
+    source, other = (UpgradeStore(tmp_path / name, Link(), at_once) for name in ("source", "other"))
     await source.add(digest, 0, content)
-    wheel = await source.complete(digest)
-    assert (wheel.version, wheel.feature_level, wheel.size) == ("9.0", 7, len(content))
-    await other.fetch(wheel, node_id(1))
+    found = await source.complete([digest])
+    (archive,) = found.archives
+    assert (found.version, found.feature_level, archive.size) == ("9.0", 7, len(content))
+    await other.fetch(archive, node_id(1))
     assert other.path(digest).read_bytes() == content
-    source.path(digest).write_bytes(small_wheel(level=8)[0])
+    source.path(digest).write_bytes(small_archive(level=8)[0])
     with pytest.raises(RefusedError, match="another digest"):
-        await other.fetch(wheel, node_id(1))
+        await other.fetch(archive, node_id(1))
     assert not [*other.folder.iterdir()]
 
 
-async def test_store_takes_no_gaps_no_paths_no_other_packages_and_not_too_much(tmp_path: Path) -> None:
-    store = WheelStore(tmp_path, NOBODY, at_once)
-    content, digest = small_wheel("requests")
-    for words, name, offset in (("before", digest, 5), ("64 hex", "../x", 0), ("at most", digest, MAX_WHEEL_BYTES)):
+async def test_store_takes_no_gaps_no_paths_no_other_files_and_not_too_much(tmp_path: Path) -> None:
+    store = UpgradeStore(tmp_path, NOBODY, at_once)
+    content, digest = b"PK", hashlib.sha256(b"PK").hexdigest()
+    for words, name, offset in (("before", digest, 5), ("64 hex", "../x", 0), ("at most", digest, MAX_ARCHIVE_BYTES)):
         with pytest.raises(RefusedError, match=words):
             await store.add(name, offset, b"x")
     with pytest.raises(DecodeError):
         await store.answer(NOBODY, PART_REQUEST.decode(bytes(8) + b"../identity"))
-    await store.add("0" * 64, 0, b"an upload that was given up")
     await store.add(digest, 0, content)
-    with pytest.raises(RefusedError, match="no wheel of Corral"):
-        await store.complete(digest)
+    with pytest.raises(RefusedError, match="no archive of Corral"):
+        await store.complete([digest])
     assert not [*tmp_path.iterdir()]
 
 
-@pytest.mark.parametrize(
-    ("method", "files", "size", "is_taken"),
-    [
-        (zipfile.ZIP_DEFLATED, 2, 1, True),
-        (zipfile.ZIP_DEFLATED, 2, MAX_UNPACKED_BYTES // 2, False),
-        (zipfile.ZIP_STORED, MAX_FILES, 0, False),
-        (zipfile.ZIP_BZIP2, 1, 1, False),
-    ],
-)
-def test_zip_bomb_is_no_wheel(tmp_path: Path, method: int, files: int, size: int, is_taken: bool) -> None:
-    content, digest = small_wheel()
-    (path := tmp_path / "wheel").write_bytes(content)
-    with zipfile.ZipFile(path, "a", method) as archive:
-        for each in range(files):
-            archive.writestr(str(each), b"")
-            archive.getinfo(str(each)).file_size = size
-    assert (describe_wheel(path, digest) is not None) == is_taken
+async def test_store_keeps_the_latest_files_and_makes_one_release_of_them(tmp_path: Path) -> None:
+    store = UpgradeStore(tmp_path, NOBODY, at_once)
+    files = [small_archive("8.0"), small_archive(architecture="x86_64"), small_archive(architecture="aarch64")]
+    await store.add("0" * 64, 0, b"an upload that was given up")
+    os.utime(*tmp_path.iterdir(), (0, 0))
+    for content, digest in files:
+        await store.add(digest, 0, content)
+    digests = [digest for _, digest in files]
+    assert len([*tmp_path.iterdir()]) == MAX_ARCHIVES
+    with pytest.raises(RefusedError, match="different releases"):
+        await store.complete(digests)
+    found = await store.complete(digests[1:])
+    assert [each.architecture for each in found.archives] == ["x86_64", "aarch64"]
+    assert (found.archive_for("aarch64"), found.archive_for("riscv64")) == (found.archives[1], None)

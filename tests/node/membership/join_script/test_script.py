@@ -7,8 +7,7 @@ import re
 import shutil
 import ssl
 import subprocess
-import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,9 +22,11 @@ from node.commands import SetSetting
 from node.config import VERSION
 from node.http.server.messages import Request, Response
 from node.http.server.server import ConnectionPool
-from node.installation.wheels import DEPENDENCIES, NAME, make_wheel, package_digest
+from node.installation import archives
+from node.installation.archives import KEPT, NAME
 from node.membership.join_script.script import PINNED, render_script
 from tests.fakes.file_server import FileServer, serve_files
+from tests.fakes.releases import fake_archive
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client
 from tests.node.api.test_conventions import FIREFOX, header
@@ -145,6 +146,7 @@ def run_script(
     )  # fmt: skip
 
 
+TOOLS = ("mkdir", "chmod", "mktemp", "rm", "seq", "dirname", "uname", "tar", "xz")
 ROOT = {"id": "echo 0"}
 DOCKER = {"docker": "exit 0"}
 OURS = f'[ "$1" != --version ] || {{ echo Corral {VERSION}; exit; }}'
@@ -171,8 +173,6 @@ def test_script_passes_on_what_the_agent_was_told(tmp_path: Path) -> None:
         ({"id": "echo 1000", **DOCKER, **CORRAL}, "only root"),
         ({**ROOT, "docker": "exit 1", **CORRAL}, "no Docker engine answers"),
         ({**ROOT, **CORRAL}, "no Docker engine answers"),
-        ({**ROOT, **DOCKER}, "it needs Python 3.11"),
-        ({**ROOT, **DOCKER, "python3": "exit 1"}, "it needs Python 3.11"),
     ],
 )
 def test_script_says_what_is_missing_and_changes_nothing(tmp_path: Path, stubs: dict[str, str], why: str) -> None:
@@ -186,13 +186,26 @@ def test_script_says_what_is_missing_and_changes_nothing(tmp_path: Path, stubs: 
     assert {path.name for path in tmp_path.iterdir()} == {"bin"}
 
 
-PYTHON = """[ "$1" = -I ] || exit 0
-shift 3
-for file; do echo "installs: ${file##*/}"; done
+PYTHON = b"""#!/bin/sh
+[ "$2" = -m ] || exit 0
+echo "installs: ${4##*/}"
 mkdir -p "$CORRAL_PLACE/current/bin"
 printf '#!/bin/sh\\necho "joins: $*"\\n' > "$CORRAL_PLACE/current/bin/corral"
-chmod +x "$CORRAL_PLACE/current/bin/corral\""""
+chmod +x "$CORRAL_PLACE/current/bin/corral"
+"""
 """Stands for the installer, which tests/node/installation runs."""
+ARCHIVE = fake_archive(files={"bin/python": PYTHON})
+
+
+@pytest.fixture(autouse=True)
+def kept(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """Lets the node run from a release that has kept ARCHIVE, and is that file."""
+    release = tmp_path_factory.mktemp("release")
+    (release / KEPT).write_bytes(ARCHIVE)
+    monkeypatch.setattr(archives, "running_release", lambda: release)
+    archives.own_digest.cache_clear()
+    yield release / KEPT
+    archives.own_digest.cache_clear()
 
 
 async def prepare_token(server: FileServer) -> Any:
@@ -201,7 +214,7 @@ async def prepare_token(server: FileServer) -> Any:
     replica = FakeReplica(replace(state, cluster=replace(state.cluster, ca=CA)))
     replica.apply(SetSetting(name="api.host", value=server.url))
     made = await made_token(replica, usesLeft=1)
-    for name in (PINNED, NAME, DEPENDENCIES):
+    for name in (PINNED, NAME):
         server.files[name] = (await fetch(replica, f"{made['token']}/{name}", host="h2:9090")).body
     return made
 
@@ -210,8 +223,8 @@ async def run_line(
     tmp_path: Path, line: str, more: Mapping[str, str], **variables: str
 ) -> subprocess.CompletedProcess[str]:
     """Run `line` with the real curl on a host without Corral; `more` has further programs of that host."""
-    stubs = {**ROOT, **DOCKER, "python3": PYTHON, "sudo": 'exec "$@"', **more}
-    stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in ("mkdir", "chmod", "mktemp", "rm", "seq")}
+    stubs = {**ROOT, **DOCKER, "sudo": 'exec "$@"', **more}
+    stubs |= {name: f'exec {shutil.which(name)} "$@"' for name in TOOLS if name not in stubs}
     stubs["curl"] = f'echo "curl: $*" >&2; exec {shutil.which("curl")} "$@"'
     variables |= {"CORRAL_PLACE": str(tmp_path / "corral"), "TMPDIR": str(tmp_path)}
     return await trio.to_thread.run_sync(partial(run_script, tmp_path, stubs, line, **variables))
@@ -230,7 +243,7 @@ async def paste(tmp_path: Path, altered: str | None, **more: str) -> subprocess.
 async def test_pasted_line_installs_and_joins_through_any_node(tmp_path: Path, there: dict[str, str]) -> None:
     done = await paste(tmp_path, None, **there)
     assert done.returncode == 0, done.stderr
-    assert f"installs: {NAME}\ninstalls: {DEPENDENCIES}\n" in done.stdout
+    assert f"installs: {NAME}\n" in done.stdout
     assert re.search(r"joins: join http://127.0.0.1:\d+ --detach\n", done.stdout)
     assert (done.stdout + done.stderr).count("corral1_") == 1, "only the line itself has the token as an argument"
     assert {path.name for path in tmp_path.iterdir()} == {"bin", "corral"}
@@ -245,10 +258,10 @@ async def test_pasted_line_runs_nothing_that_was_altered(tmp_path: Path, altered
     assert {path.name for path in tmp_path.iterdir()} == {"bin"}
 
 
-async def test_pasted_line_does_without_dependencies_that_it_does_not_name(tmp_path: Path) -> None:
-    done = await paste(tmp_path, DEPENDENCIES)
-    assert (done.returncode, "pip asks its index" in done.stderr) == (0, True)
-    assert re.findall("installs: (.*)", done.stdout) == [NAME]
+async def test_host_of_another_architecture_is_told_which_archive_it_needs(tmp_path: Path) -> None:
+    done = await paste(tmp_path, None, uname="echo riscv64")
+    assert (done.returncode, f"did not hand out corral-{VERSION}-linux-riscv64.tar.xz" in done.stderr) == (1, True)
+    assert {path.name for path in tmp_path.iterdir()} == {"bin"}
 
 
 def trust_store(folder: Path) -> dict[str, str]:
@@ -264,12 +277,10 @@ async def test_line_installs_and_joins_over_https(tmp_path: Path, field: str, is
         line = (await prepare_token(server))[field]
         if field == "userData":
             line = yaml.safe_load(line)["write_files"][0]["content"]
-        more = {"nft": "", "python3": f'echo "pip trusts: $CURL_CA_BUNDLE"\n{PYTHON}'}
-        done = await run_line(tmp_path, line, more, **trust_store(tmp_path))
+        done = await run_line(tmp_path, line, {"nft": ""}, **trust_store(tmp_path))
     assert done.returncode == 0, done.stderr
-    assert f"installs: {NAME}\ninstalls: {DEPENDENCIES}\n" in done.stdout
+    assert f"installs: {NAME}\n" in done.stdout
     assert f"joins: join {server.url} --detach" in done.stdout
-    assert set(re.findall("pip trusts: (.*)", done.stdout)) == {str(tmp_path / "public.pem")}
     assert (done.stdout + done.stderr).count("corral1_") == 1, "only the line itself has the token as an argument"
     assert {path.name for path in tmp_path.iterdir()} == {"api.pem", "public.pem", "bin", "corral"}
 
@@ -294,28 +305,17 @@ async def test_unverified_server_never_gets_the_token(tmp_path: Path, step: str,
     assert "joins:" not in done.stdout
 
 
-async def test_package_is_for_who_shows_a_token() -> None:
+async def test_archive_is_for_who_shows_a_token(kept: Path) -> None:
     replica = FakeReplica()
     made = await made_token(replica)
     response = await fetch(replica, f"{made['token']}/{NAME}")
-    assert (response.status, header(response, "Content-Type")) == (200, "application/zip")
-    assert response.body == make_wheel()
+    assert (response.status, header(response, "Content-Type")) == (200, "application/x-xz")
+    assert response.body == ARCHIVE
     assert (await fetch(replica, f"{TOKEN}/{NAME}")).status == 404
-    assert (await fetch(replica, f"{TOKEN}/{DEPENDENCIES}")).status == 404
+    assert (await fetch(replica, f"{made['token']}/corral-{VERSION}-linux-riscv64.tar.xz")).status == 404
     assert (await fetch(replica, f"{made['token']}/other.whl")).status in (401, 404)
-
-
-def test_package_installs_as_what_runs_here(tmp_path: Path) -> None:
-    (tmp_path / NAME).write_bytes(make_wheel())
-    words = ["install", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-index", "--target", "there", NAME]
-    subprocess.run([sys.executable, "-m", "pip", *words], cwd=tmp_path, check=True, timeout=120)
-    root = Path(__file__).parents[4]
-    for name in ("node/api/pages/static/explorer.js", "node/daemon.py", "dns/server.py", "protocol/raft/core.py"):
-        assert (tmp_path / "there" / name).read_bytes() == (root / name).read_bytes()
-    assert (tmp_path / "there" / "bin" / "corral").exists()
-    ask = "import sys; sys.path.insert(0, '.'); from node.installation import wheels; print(wheels.package_digest())"
-    said = subprocess.check_output([sys.executable, "-I", "-c", ask], cwd=tmp_path / "there", text=True, timeout=120)
-    assert said.strip() == package_digest(), "a host that was installed from it serves the same bytes"
+    kept.unlink()
+    assert b"this node has no archive" in (await fetch(replica, f"{made['token']}/{NAME}")).body
 
 
 def test_script_tells_our_node_from_the_other_program_of_that_name(tmp_path: Path) -> None:

@@ -7,15 +7,16 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.config import FEATURE_LEVEL
-from node.model import ClusterUpgrade, Refused, State, Wheel
+from node.model import ClusterUpgrade, CorralRelease, Refused, ReleaseArchive, State
 from node.plan.authorization import authorize_command
 from node.plan.leader.self_upgrade import CATCH_UP_TIMEOUT_MS, STEP_TIMEOUT_MS, Step, plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, decode_state, encode_state, state_digest
 from tests.fakes.states import admit, done, group_of, grown, node_id
 
-WHEEL = Wheel(digest="ab" * 32, size=10, version="9.0", feature_level=FEATURE_LEVEL + 1)
-START = c.UpgradeCluster(wheel=WHEEL, source=node_id(1))
+ARCHIVE = ReleaseArchive(digest="ab" * 32, size=10)
+RELEASE = CorralRelease(version="9.0", feature_level=FEATURE_LEVEL + 1, archives=(ARCHIVE,))
+START = c.UpgradeCluster(release=RELEASE, source=node_id(1))
 NOW = 1000
 Hosts = tuple[int, ...]
 
@@ -126,11 +127,11 @@ def test_rollback_reaches_hosts_in_trouble_last_and_does_not_wait_long_for_them(
 
 def test_level_is_held_until_the_finish_and_then_there_is_no_way_back() -> None:
     state, _ = played(ready(3))
-    rise = c.RaiseFeatureLevel(level=WHEEL.feature_level, hosts=(1, 2, 3))
+    rise = c.RaiseFeatureLevel(level=RELEASE.feature_level, hosts=(1, 2, 3))
     assert "not finished" in refusal(state, rise)
     state = done(state, c.FinishClusterUpgrade())
     assert "no way back" in refusal(state, c.RollBackClusterUpgrade())
-    assert done(state, rise).feature_level == WHEEL.feature_level
+    assert done(state, rise).feature_level == RELEASE.feature_level
 
 
 def test_way_back_leads_to_the_release_before_all_unfinished_upgrades() -> None:
@@ -146,6 +147,8 @@ def test_what_does_not_fit_is_refused() -> None:
     late = c.ReportHostUpgrade(node=node_id(1), number=1, status="failed")
     assert "meanwhile" in refusal(done(state, c.RollBackClusterUpgrade()), late)
     assert authorize_command(late, node_id(2), state) is not None
-    old, odd = replace(WHEEL, feature_level=FEATURE_LEVEL - 1), replace(WHEEL, version="../9")
-    assert "take a later release" in refusal(grown(1), replace(START, wheel=old))
-    assert "no digest, version" in refusal(grown(1), replace(START, wheel=odd))
+    old, odd = replace(RELEASE, feature_level=FEATURE_LEVEL - 1), replace(RELEASE, version="../9")
+    assert "take a later release" in refusal(grown(1), replace(START, release=old))
+    assert "no digest, version" in refusal(grown(1), replace(START, release=odd))
+    for archives in ((), (ARCHIVE, ARCHIVE)):
+        assert "one archive for each" in refusal(grown(1), replace(START, release=replace(RELEASE, archives=archives)))

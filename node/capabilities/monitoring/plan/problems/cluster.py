@@ -94,10 +94,10 @@ def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Pro
         what = "THE CLUSTER IS PAUSED after a restore: no container is started, stopped or replaced"
         yield _public_critical("paused", what, "`node backup resume` ends that", cluster.restore.at)
     if (upgrade := cluster.upgrade) is not None and upgrade.state == "failed":
-        what = f"the upgrade of Corral to {upgrade.wheel.version} has stopped: {upgrade.message}"
+        what = f"the upgrade of Corral to {upgrade.release.version} has stopped: {upgrade.message}"
         yield _warning("upgrade", "upgrade-stuck", what, "`node upgrade` shows how far it is", upgrade.since)
     if upgrade is not None and upgrade.state == "upgraded" and upgrade.adds_features:
-        what = f"the upgrade of Corral to {upgrade.wheel.version} is unfinished, so some of its safeguards are off"
+        what = f"the upgrade of Corral to {upgrade.release.version} is unfinished, so some of its safeguards are off"
         advice = "if the release works, run `node upgrade --finish`; otherwise `node upgrade --rollback`"
         yield replace(_warning("upgrade-unfinished", "upgrade-stuck", what, advice, upgrade.since), severity="notice")
     if (rotation := cluster.ca_rotation) and now - rotation.since > ROTATION_MS and (step := describe_progress(state)):

@@ -28,7 +28,7 @@ const words = speak(
     other: "Any other cloud",
     otherSays: "User data for cloud-init",
     choices: "Provider",
-    needs: (url: string) => `The new host needs Docker, Python 3.11 or newer and nftables, and must reach ${url}.`,
+    needs: (url: string) => `The new host needs Docker, curl and nftables, and must reach ${url}.`,
     ports: (overlay: number) =>
       `The other hosts must reach its ports: TCP 8080 and 8090, UDP 8090 and ${overlay}. \`corral join\` has options for other ones.`,
     address: "Address for the other hosts",
@@ -65,7 +65,7 @@ const words = speak(
     other: "其他云",
     otherSays: "cloud-init 用户数据",
     choices: "主机在哪里",
-    needs: (url: string) => `新主机需要 Docker、Python 3.11 或更高版本和 nftables，并且必须能访问 ${url}。`,
+    needs: (url: string) => `新主机需要 Docker、curl 和 nftables，并且必须能访问 ${url}。`,
     ports: (overlay: number) =>
       `其他主机必须能访问它的端口：TCP 8080 和 8090，UDP 8090 和 ${overlay}。\`corral join\` 的选项可以指定其他端口。`,
     address: "供其他主机使用的地址",

@@ -13,11 +13,11 @@ from node.capabilities.monitoring.plan.problems.services import ROWS_PER_STEP, S
 from node.model import (
     DEFAULT_ENVIRONMENT_ID,
     ClusterUpgrade,
+    CorralRelease,
     Domain,
     DomainCertificate,
     OrchestratorStatus,
     State,
-    Wheel,
 )
 from node.model.containers import LEAKED_PORT_ADVICE
 from node.model.hosts import HostAlarm
@@ -170,14 +170,14 @@ def test_certificates_and_a_failed_upgrade_of_corral() -> None:
     published = done(unpublished, c.UpdateService(id=1, domains=(Domain(name=row.name),)))
     (found,) = problems_in(published, now)
     assert (found.what, found.since) == ("the certificate of a.example is not issued: no DNS", 7)
-    wheel = Wheel(digest="", size=1, version="9", feature_level=4)
-    upgrade = ClusterUpgrade(number=1, wheel=wheel, source=1, from_level=4, since=5, turn=1)
+    release = CorralRelease(version="9", feature_level=4, archives=())
+    upgrade = ClusterUpgrade(number=1, release=release, source=1, from_level=4, since=5, turn=1)
     state = done(grown(2), c.MarkHostDown(id=1, why=""))
     assert kinds(replace(state, cluster=replace(state.cluster, upgrade=upgrade))) == []
     failed = replace(state.cluster, upgrade=replace(upgrade, state="failed"))
     assert kinds(replace(state, cluster=failed)) == ["host-down", "upgrade-stuck"]
     for level, severities in ((4, []), (5, ["notice"])):
-        unfinished = replace(upgrade, state="upgraded", wheel=replace(wheel, feature_level=level))
+        unfinished = replace(upgrade, state="upgraded", release=replace(release, feature_level=level))
         listed = problems_in(replace(grown(2), cluster=replace(state.cluster, upgrade=unfinished)))
         assert [each.severity for each in listed] == severities
 

@@ -1,21 +1,22 @@
-"""The wheel on the Pythons that hosts have, with warnings as errors.
+"""A short day with Corral as users install it, outside the checkout, with warnings as errors.
 
-The other tests run on the version in .python-version.  These take the libraries of the lock file, or those that
-users get today.
+The archive has the libraries of the lock file; pip takes those that users get today. `git` installs the last commit.
 """
 
 import os
 import re
+import shutil
 import subprocess
+import sys
 from pathlib import Path
 
+import httpx
 import pytest
 
 from scripts.lightlib.cluster import ROOT, LightCluster, LightNode, eventually
 
 pytestmark = pytest.mark.tier(4)
 
-PYTHONS = ("3.11-locked", "3.11-latest", "3.13-latest", "3.15-latest")
 STRICT = {**os.environ, "PYTHONWARNINGS": "error"}
 COMPOSE = """
 services:
@@ -32,19 +33,18 @@ def run(*argv: str | Path) -> str:
     return done.stdout
 
 
-@pytest.fixture(params=PYTHONS)
+@pytest.fixture(params=["archive", "wheel", "git"])
 def program(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """`corral` in a virtual environment of that Python, built as scripts/install does."""
-    version, libraries = request.param.split("-")
-    base, venv, constraints = tmp_path / "python", tmp_path / "venv", tmp_path / "constraints"
-    run(ROOT / "scripts/conda", base, f"python={version}")
-    pins = re.findall(r"^\S+==\S+", (ROOT / "scripts/requirements.lock").read_text(), re.MULTILINE)
-    constraints.write_text("\n".join(pins if libraries == "locked" else ()))
-    wheel = run(ROOT / "scripts/build", "wheel", "--python", base / "bin/python", tmp_path).strip()
-    run(base / "bin/python", "-m", "venv", venv)
-    run(venv / "bin/pip", "install", "--quiet", "--constraint", constraints, wheel)
-    assert run(venv / "bin/python", "--version").startswith(f"Python {version}.")
-    return venv / "bin/corral"
+    """The command `corral` of such an installation."""
+    source = f"git+{ROOT.as_uri()}"
+    if request.param != "git":
+        source = run(ROOT / "scripts/build", request.param, "--into", tmp_path).strip()
+    if request.param == "archive":
+        shutil.unpack_archive(source, tmp_path / "any path")
+        return tmp_path / "any path/corral/bin/corral"
+    run(sys.executable, "-m", "venv", tmp_path / "venv")
+    run(tmp_path / "venv/bin/pip", "install", "--quiet", "--no-cache-dir", source)
+    return tmp_path / "venv/bin/corral"
 
 
 def launch(light: LightCluster, node: LightNode, *argv: str | Path) -> None:
@@ -77,6 +77,9 @@ def test_short_day(program: Path, light: LightCluster) -> None:
     eventually(lambda: "10.42." in corral(second, *lookup), "it resolves")
     assert "peer port" in corral(second, "doctor")
     assert second.ask("GET", "/v1/schemas").status == 200
+    page = httpx.get(second.url, headers={"Accept": "text/html", "User-Agent": "Mozilla/5.0"}, trust_env=False)
+    (script,) = re.findall(r'src="(/\S+\.js)"', page.text)
+    assert httpx.get(second.url + script, trust_env=False).status_code == 200
 
     assert light.stop(second) == 0
     launch(light, second, program, "start", *second.place_flags())

@@ -1,0 +1,1 @@
+"""The builders of release files, which `scripts/build` runs."""
