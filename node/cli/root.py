@@ -59,7 +59,7 @@ _SECTIONS = {
         "dns-provider": ("dns_providers", "Get certificates for wildcards and private servers."),
     },
     "Hosts and the cluster": {
-        "host": ("hosts", "List, label, drain, deactivate and remove hosts."),
+        "host": ("hosts", "Add, list, label, drain, deactivate and remove hosts."),
         "status": ("status", "Show this node, its cluster and the cluster's members."),
         "cluster": ("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
         "rebalance": ("rebalance", "Move containers so that all hosts have equal shares."),

@@ -1,4 +1,4 @@
-"""`host`: list, watch, inspect, label, drain, deactivate, activate and remove hosts."""
+"""`host`: add, list, watch, inspect, label, drain, deactivate, activate and remove hosts."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -10,6 +10,7 @@ from node.cli.commands.authority import readmit
 from node.cli.commands.clouds import create, describe_machine_removal, keys, offers, remove_machine, wait_for_machines
 from node.cli.commands.drains import drain
 from node.cli.commands.forecasts import simulate_failure
+from node.cli.commands.host_add import add
 from node.cli.completing import complete_names
 from node.cli.confirming import check_data_loss, lose_data_option
 from node.cli.errors import CliError
@@ -26,7 +27,6 @@ MIB = 1024 * 1024
 
 
 HINTS = {
-    "add": "token create",
     "cordon": "host deactivate HOST",
     "evacuate": "host drain HOST",
     "uncordon": "host activate HOST",
@@ -38,7 +38,7 @@ HINTS = {
 
 @click.group("host", cls=CliGroup, hints=HINTS, examples=("node host ls", "node host label h1 zone=a"))
 def command() -> None:
-    """Create, list, label, drain, deactivate and remove hosts."""
+    """Add, create, list, label, drain, deactivate and remove hosts."""
 
 
 def _state_of(row: Json) -> str:
@@ -235,6 +235,7 @@ def deactivate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 command.add_command(drain)
 command.add_command(simulate_failure)
 command.add_command(readmit)
+command.add_command(add)
 command.add_command(create)
 command.add_command(offers)
 command.add_command(keys)
