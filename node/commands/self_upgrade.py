@@ -59,6 +59,8 @@ class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
     number: int
     host_id: int
+    others: tuple[int, ...] = ()
+    """Learners that restart at the same time. Only a leader of the log's own format names any."""
 
 
 class EndClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

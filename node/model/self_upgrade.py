@@ -1,7 +1,6 @@
 """State of a rolling upgrade of Corral itself: the target release, and the progress of each host.
 
-A feature level numbers the commands and fields that a release knows. A release cannot run in a cluster that uses a
-higher level.
+A release cannot run in a cluster of a later format (feature level). node.plan.barrier has the rules for a change of it.
 """
 
 from typing import Literal
@@ -82,7 +81,7 @@ class ClusterUpgrade(
     hosts: dict[str, HostUpgrade] = {}
     """Progress by host id.  The ids are strings because the state's digest sorts only string keys."""
     turn: int | None = None
-    """The one host that may be away for a restart; it may have got its turn before a rollback began."""
+    """The host that may be away for a restart; it may have got its turn before a rollback began."""
     message: str = ""
     """Why it has failed."""
 
@@ -95,13 +94,13 @@ class ClusterUpgrade(
     def is_open(self) -> bool:
         """Whether a rollback is still possible.
 
-        Meanwhile hosts keep their previous release, and the feature level stays.
+        Meanwhile hosts keep their previous release.
         """
         return self.state not in ("finished", "rolled-back")
 
     @property
-    def adds_features(self) -> bool:
-        """Whether the new release has a higher feature level, whose features are off until the upgrade is finished."""
+    def changes_format(self) -> bool:
+        """Whether the new release has a later format, so that changes pause until all hosts run it."""
         return self.release.feature_level > self.from_level
 
     def may_roll_back(self, feature_level: int) -> bool:

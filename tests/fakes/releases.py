@@ -2,6 +2,7 @@
 
 import io
 import json
+import subprocess
 import tarfile
 import zipfile
 from collections.abc import Mapping
@@ -12,6 +13,8 @@ from node.config import FEATURE_LEVEL, VERSION
 from node.installation.archives import ARCHITECTURE
 from node.installation.wheels import make_wheel
 from scripts.buildlib import archiving
+from scripts.buildlib.cores import pack_core
+from scripts.lightlib.cluster import ROOT
 
 CANNOT_START = {
     "node/daemon.py": ("        folder.acquire()\n", "        raise SystemExit('this release is broken')\n")
@@ -34,6 +37,9 @@ def write_wheel(
                 assert old in content
                 content = content.replace(old, new)
             made.writestr(name.replace(VERSION, version), content)
+        if level > FEATURE_LEVEL:  # Without uncommitted changes, there is no stash.
+            commit = subprocess.check_output(["git", "stash", "create"], cwd=ROOT, text=True).strip() or "HEAD"
+            made.writestr(f"node/migrations/released/{FEATURE_LEVEL}.zip", pack_core(ROOT, FEATURE_LEVEL, commit))
     return path
 
 

@@ -201,10 +201,10 @@ BUGS: tuple[Bug, ...] = (
     ),
     # Upgrades of Corral itself.
     Bug(
-        "the level rises before an upgrade is finished",
-        "node.model.cluster",
-        "self.upgrade.is_open",
-        "self.upgrade.is_moving",
+        "the barrier is passed during an upgrade",
+        "node.plan.barrier",
+        " or (upgrade is not None and upgrade.is_moving) or",
+        " or",
         SELF_UPGRADE,
     ),
     Bug(

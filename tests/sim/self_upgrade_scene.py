@@ -1,8 +1,8 @@
 """The scene of `node upgrade`: the real state and planners, and hosts that are only the releases on their disks.
 
 Administrators upgrade, roll back and finish at any moment; releases fail on some hosts; hosts lose power; leaders
-change, and submit plans that are out of date.  One host restarts at a time, none takes the quorum away, and the feature
-level stays while hosts can go back.
+change, and submit plans that are out of date.  One voter restarts at a time, and none takes the quorum away. The
+barrier is passed only when all living hosts have the later format, and a failure before it leaves no host there.
 """
 
 from collections.abc import Callable
@@ -11,23 +11,22 @@ from hashlib import sha256
 from random import Random
 from typing import Any
 
+import msgspec
+
 from node import commands as c
 from node.capabilities.self_upgrade.plan import plan_own_upgrade
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, CorralRelease, Done, ReleaseArchive
-from node.plan.leader.features import plan_feature_level
+from node.plan.barrier import WAIT_FOR_DEAD, is_barrier_due, must_roll_back
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, state_digest
-from node.steps import finish
 from protocol.ids import NodeId
 from tests.fakes.states import group_of, grown
 
-FIRST = f"{FEATURE_LEVEL}.0"
-"""Releases are called LEVEL.NUMBER."""
-
 
 def level_of(release: str) -> int:
+    """Releases are called LEVEL.NUMBER."""
     return int(release.partition(".")[0])
 
 
@@ -37,8 +36,8 @@ class Machine:
 
     id: int
     node: NodeId
-    running: str = FIRST
-    current: str = FIRST
+    running: str
+    current: str
     is_on: bool = True
     trying: str | None = None
     tried: set[int] = field(default_factory=set)
@@ -53,13 +52,14 @@ class SelfUpgradeStory:
 
     def __init__(self, seed: int, show: Callable[[str], None]) -> None:
         self.rng, self.show = Random(seed), show
-        self.state = grown(self.rng.choice([1, 2, 3, 3, 4, 7]))
-        self.machines = [Machine(host.id, host.node) for host in self.state.hosts.values()]
+        level = self.rng.choice([FEATURE_LEVEL - 1, FEATURE_LEVEL - 1, FEATURE_LEVEL])
+        self.state = grown(self.rng.choice([1, 2, 3, 3, 4, 7]), feature_level=level)
+        self.machines = [Machine(host.id, host.node, f"{level}.0", f"{level}.0") for host in self.state.hosts.values()]
         count = len(self.machines)
         self.voters = self.rng.sample(self.machines, 1 if count < 3 else 3 if count < 7 else 5)
         self.leader, self.now = self.voters[0], 1000
         self.late: list[c.SingleCommand] = []
-        self.is_calm = False
+        self.is_calm, self.has_changed_format = False, level < FEATURE_LEVEL
 
     @property
     def trace(self) -> str:
@@ -76,13 +76,17 @@ class SelfUpgradeStory:
         for act in self.rng.choices(acts, (10, 25, 2, 1, 2), k=600):
             act()
             self.now += self.rng.randrange(500)
-            assert sum(each.trying is not None for each in self.machines) <= 1, "two hosts restart at once"
+            away = [each for each in self.machines if each.trying is not None]
+            assert len(away) <= 1 or (self.has_changed_format and sum(each in self.voters for each in away) <= 1), (
+                "two hosts restart at once"
+            )
             lowest = min(level_of(each.running) for each in self.machines)
             assert lowest >= self.state.feature_level, "a host runs a release that cannot read the state"
         self._settle()
         self._start()
         self._settle()
-        assert self.upgrade.state == "upgraded", self.upgrade
+        assert self.upgrade.state == ("finished" if self.upgrade.changes_format else "upgraded"), self.upgrade
+        assert self.state.feature_level == FEATURE_LEVEL
         assert {each.current for each in self.machines} == {self.upgrade.release.version}
 
     def _settle(self) -> None:
@@ -92,20 +96,19 @@ class SelfUpgradeStory:
         for _ in range(60 * len(self.machines)):
             self._lead()
             self._work()
+        assert not must_roll_back(self.state), "a failed upgrade pauses changes for ever"
 
     def _submit(self, command: c.SingleCommand) -> bool:
-        before, applied = self.state, apply(self.state, command, at=self.now)
+        applied = apply(self.state, command, at=self.now)
         self.state, is_done = applied.state, isinstance(applied.result, Done)
         self.show(f"{command} -> {applied.result}")
-        if self.state.feature_level > before.feature_level:
-            assert self.upgrade.state in ("finished", "rolled-back"), "the level rises while hosts can go back"
         return is_done
 
     def _has_quorum(self, besides: Machine | None = None) -> bool:
         return 2 * sum(each.is_well and each is not besides for each in self.voters) > len(self.voters)
 
     def _start(self) -> None:
-        level = self.state.feature_level + self.rng.choice([0, 1] if self.is_calm else [-1, 0, 1, 1])
+        level = FEATURE_LEVEL - (0 if self.is_calm else self.rng.choice([0, 0, 1, 2]))
         archives = (ReleaseArchive(digest="0" * 64, size=1),)
         release = CorralRelease(version=f"{level}.{self.now}", feature_level=level, archives=archives)
         self._submit(c.UpgradeCluster(release=release, source=self.leader.node))
@@ -134,13 +137,29 @@ class SelfUpgradeStory:
         group = group_of(self.leader.node, [each.node for each in self.voters])
         members = {each.node: self._member(each) for each in self.machines if each.is_on}
         well = {each.node for each in self.machines if each.is_well}
-        for step in plan_cluster_upgrade(self.state, group, members, well, self.now):
+        # To the planner, a leader of the log's own format is one whose state has today's.
+        is_old = level_of(self.leader.running) == self.state.feature_level
+        state = msgspec.structs.replace(self.state, feature_level=FEATURE_LEVEL) if is_old else self.state
+        for step in plan_cluster_upgrade(state, group, members, well, self.now):
             if isinstance(step, c.GiveUpgradeTurn):
                 self._check_turn(next(each for each in self.machines if each.id == step.host_id))
+                assert not {each.id for each in self.voters} & set(step.others), "voters restart together"
                 self.late.append(step)
             self._submit(step)
-        for command in finish(plan_feature_level(self.state, members)):
-            self._submit(command)
+        dead_for = {each.node: WAIT_FOR_DEAD for each in self.machines if not each.is_on}
+        if level_of(self.leader.running) == FEATURE_LEVEL and is_barrier_due(
+            self.state, members, group.voters, dead_for
+        ):
+            self._pass_barrier()
+
+    def _pass_barrier(self) -> None:
+        living = [each for each in self.machines if each.is_on]
+        assert all(level_of(each.trying or each.running) == FEATURE_LEVEL for each in living), "a host is left behind"
+        assert not self.upgrade.is_moving, "the barrier is passed while hosts change their release"
+        self._submit(c.MigrateState(level=FEATURE_LEVEL))
+        assert not self.upgrade.may_roll_back(self.state.feature_level) or not self.upgrade.changes_format
+        for each in (each for each in self.machines if level_of(each.current) < FEATURE_LEVEL):  # `node host add`
+            each.running, each.current, each.trying = self.leader.running, self.leader.running, None
 
     def _check_turn(self, machine: Machine) -> None:
         assert len(self.voters) == 1 or self._has_quorum(besides=machine), "a restart takes the quorum away"
@@ -168,6 +187,8 @@ class SelfUpgradeStory:
             machine.running, machine.trying = machine.trying if has_passed else machine.running, None
         elif machine.is_on and self._has_quorum() and self.state.cluster.upgrade is not None:
             self._take_step(machine, self.upgrade)
+            if must_roll_back(self.state) and self.rng.random() < 0.3:
+                self._submit(c.RollBackClusterUpgrade())
 
     def _take_step(self, machine: Machine, upgrade: ClusterUpgrade) -> None:
         previous = upgrade.of_host(machine.id).previous or machine.running

@@ -36,6 +36,7 @@ def upgrade_values(call: Call) -> Values | None:
         return None
     return {
         "type": "clusterUpgrade",
+        "changesFormat": upgrade.changes_format,
         "digest": upgrade.release.archives[0].digest,
         "hosts": [_host_values(call, upgrade, host) for host in call.state.hosts.values() if host.removed is None],
         "message": upgrade.message or None,
@@ -50,13 +51,23 @@ def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
     status: str = own.status
     message, version = own.message, member.version if member is not None else host.facts.node_version or None
     has_target_version = version is not None and (version == upgrade.release.version) != upgrade.is_rollback
-    if status in ("waiting", "manual") and not upgrade.is_moving and has_target_version and _changes_version(upgrade):
+    if (
+        status in ("waiting", "ready", "manual")
+        and not upgrade.is_moving
+        and has_target_version
+        and _changes_version(upgrade)
+    ):
         status, message = "done", ""  # It has joined later, or a person has upgraded it.
     elif status == "done" and upgrade.is_rollback and _had_version(upgrade, own.previous) and _changes_version(upgrade):
         status, message = "skipped", "it has no earlier release: `node upgrade ARCHIVE` with the others' brings it"
     elif status == "manual":
         release = "its previous release" if upgrade.is_rollback else f"release {upgrade.release.version}"
         message = MANUAL_UPGRADE_HINTS.get(message, MANUAL_UPGRADE_HINTS["other"]).format(release=release)
+    elif status in ("waiting", "ready") and upgrade.changes_format and upgrade.state == "finished":
+        status, message = (
+            "skipped",
+            f"it was down or in trouble, and is read-only: run `node host add root@{host.name}`",
+        )
     elif status in ("waiting", "ready") and not upgrade.is_moving and upgrade.state != "failed":
         again = "node upgrade --rollback" if upgrade.is_rollback else "node upgrade ARCHIVE"
         status, message = "skipped", f"it was down, in trouble, or no member yet: run `{again}` again when it is well"
@@ -179,6 +190,9 @@ CLUSTER_UPGRADES = (
         id="clusterUpgrade",
         plural="clusterUpgrades",
         fields={
+            "changesFormat": define(
+                "boolean", description="whether changes pause during the upgrade, which then finishes by itself"
+            ),
             "digest": define("string", description="the SHA-256 of the first archive"),
             "hosts": define("array[hostUpgrade]"),
             "message": define("string", NULLABLE, description="why the upgrade failed"),

@@ -8,13 +8,16 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.capabilities.self_upgrade.upgrader import READ_TIMEOUT, RETRY_AFTER, LinearizableReplica
+from node.capabilities.self_upgrade.upgrader import READ_TIMEOUT, LinearizableReplica
 from node.commands import RollBackClusterUpgrade
 from node.model import RefusedError
 from node.parts import Part
 from node.plan.barrier import must_roll_back
 from node.ports import Unavailable
 from node.runtime.wakeup import Wakeup
+
+SHOW_FAILURE = 3.0
+"""Seconds for which the failure stays in the state, so that a command that follows the upgrade reports it."""
 
 log = logging.getLogger("corral.upgrade")
 
@@ -36,8 +39,8 @@ class UpgradeFallback:
         task_status.started()
         while True:
             while must_roll_back(self.replica.state):
+                await trio.sleep(SHOW_FAILURE)
                 await self._roll_back()
-                await trio.sleep(RETRY_AFTER)
             await self.wakeup.wait(at_most=300.0)
 
     async def _roll_back(self) -> None:

@@ -30,7 +30,7 @@ def plan_own_upgrade(
         return "confirm"
     if status == "restarting" and was_tried:
         return "fail"
-    if status == "restarting" and upgrade.is_moving and upgrade.turn == host_id:
+    if status == "restarting" and upgrade.is_moving:
         return "restart"
     if not upgrade.is_open:
         # A host that has missed a rollback still needs its previous release.

@@ -40,8 +40,12 @@ _STATUS_TEXTS = {
     "skipped": "is left out",
 }
 _NEXT_STEPS = {
-    "upgraded": "`node upgrade --finish` turns new features on; until then `node upgrade --rollback` rolls back",
+    "upgraded": "`node upgrade --finish` removes the previous release; until then `node upgrade --rollback` rolls back",
     "failed": "`node upgrade ARCHIVE` tries again, `node upgrade --rollback` brings all hosts back",
+}
+_NEXT_STEPS_OF_NEW_FORMAT = {
+    "upgraded": "changes pause until you have upgraded the other hosts; `node upgrade --rollback` rolls back",
+    "failed": "upgraded hosts go back by themselves; then `node upgrade ARCHIVE` tries again",
 }
 
 
@@ -60,7 +64,7 @@ _NEXT_STEPS = {
 @click.option(
     "--finish",
     is_flag=True,
-    help="Enable the new features, which rules out a rollback; with ARCHIVE, afterwards.",
+    help="Remove the previous release, which rules out a rollback; with ARCHIVE, afterwards.",
 )
 @follow_options(math.inf)
 @output_options()
@@ -72,8 +76,9 @@ def command(session: ApiSession, archives: tuple[Path, ...], rollback: bool, fin
     Give one archive for each architecture of the hosts.
 
     Each host installs the release beside the running one.  Then they restart one at a time; containers, the overlay and
-    DNS keep running.  A host on which the release does not work rolls back, and the upgrade stops.  Ctrl-C only stops
-    this command: the upgrade continues.  For administrators.
+    DNS keep running.  A host on which the release does not work rolls back, and the upgrade stops.  If the release
+    has a new format, changes pause meanwhile, and the upgrade finishes by itself.  Ctrl-C only stops this command: the
+    upgrade continues.  For administrators.
     """
     if rollback and (archives or finish):
         raise click.UsageError("--rollback takes neither an archive nor --finish")
@@ -92,19 +97,11 @@ def command(session: ApiSession, archives: tuple[Path, ...], rollback: bool, fin
         session.printer.one({}, "this cluster has had no upgrade")
         return
     upgrade = _follow(session, cluster)
-    if archives and finish and upgrade["state"] == "upgraded":
+    if archives and finish and upgrade["state"] == "upgraded" and not upgrade["changesFormat"]:
         upgrade = _act(session, "finishupgrade")["upgrade"]
     _show(session, upgrade)
-    if finish:
-        _note_host_privileges(session)
-
-
-def _note_host_privileges(session: ApiSession) -> None:
-    """Name the environments that allow host privileges, as all those of release 0.4 do."""
-    rows = (row for row in session.environments if row.get("allowHostPrivileges"))
-    if names := ", ".join(clean(row.get("name") or row["id"]) for row in rows):
-        session.note(f"members and keys of {names} can become root on hosts, and so administer the cluster")
-        session.note("next: `node env update NAME --no-host-privileges` ends that")
+    if archives and upgrade["state"] == "rolled-back":
+        raise CliError("the upgrade was rolled back", clean(upgrade["message"] or "") or None)
 
 
 def _act(session: ApiSession, action: str, body: Json | None = None) -> Json:
@@ -115,6 +112,8 @@ def _finish_or_roll_back(session: ApiSession, cluster: Json, action: str) -> Jso
     """Finish the upgrade or roll it back; CliError if it is not in a state for that."""
     if (upgrade := cluster["upgrade"]) is None:
         raise CliError("this cluster has had no upgrade", try_="`node upgrade ARCHIVE` begins one")
+    if action == "finishupgrade" and upgrade["state"] == "finished":
+        return cluster
     if action not in cluster["actions"]:
         what = "there is no way back" if action == "rollback" else "there is nothing to finish"
         why = clean(f"the upgrade to {upgrade['version']} is {upgrade['state']}")
@@ -153,7 +152,7 @@ def _follow(session: ApiSession, cluster: Json) -> Json:
             # A node that has just started shows older states, while it reads its log.
             cluster = latest if latest["appliedIndex"] >= cluster["appliedIndex"] else cluster
         upgrade = cluster["upgrade"]
-        is_moving = upgrade["state"] in IN_PROGRESS_STATES
+        is_moving = upgrade["state"] in IN_PROGRESS_STATES or _awaits_barrier(upgrade)
         lines = [
             clean(f"{host['hostName']} {_STATUS_TEXTS.get(host['status'], host['status'])}")
             for host in upgrade["hosts"]
@@ -161,6 +160,12 @@ def _follow(session: ApiSession, cluster: Json) -> Json:
         return PollResult(upgrade, not is_moving, lines if is_moving else (), min_pause=POLL_INTERVAL)
 
     return follow(session, poll, "the upgrade", "`node upgrade` shows how far it is", default_timeout=math.inf)
+
+
+def _awaits_barrier(upgrade: Json) -> bool:
+    """Whether only the migration is left, and no host that a person has to upgrade."""
+    is_left = (host["status"] != "done" for host in upgrade["hosts"])
+    return upgrade["state"] == "upgraded" and upgrade["changesFormat"] and not any(is_left)
 
 
 def _show(session: ApiSession, upgrade: Json) -> None:
@@ -180,7 +185,8 @@ def _show(session: ApiSession, upgrade: Json) -> None:
         ),
     ]
     printer.one({"id": upgrade["digest"], **upgrade}, "\n".join(lines))
+    steps = _NEXT_STEPS_OF_NEW_FORMAT if upgrade["changesFormat"] else _NEXT_STEPS
     if state == "failed":
-        raise CliError("the upgrade has stopped", clean(upgrade["message"]), _NEXT_STEPS[state])
-    if state in _NEXT_STEPS:
-        session.note(_NEXT_STEPS[state])
+        raise CliError("the upgrade has stopped", clean(upgrade["message"]), steps[state])
+    if state in steps:
+        session.note(steps[state])

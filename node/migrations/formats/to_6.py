@@ -10,6 +10,7 @@ from node.migrations.formats.to_6_records import mark_unconfirmed, restore_recor
 
 def migrate(state: PlainState) -> None:
     """Convert `state` in place."""
+    _replace_wheels(state)
     containers = defaultdict[int | None, list[Plain]](list)
     for _, row in sorted(state.get("containers", {}).items()):
         containers[row.get("service_id")].append(row)
@@ -26,6 +27,16 @@ def migrate(state: PlainState) -> None:
     if state["cluster"].pop("awaits_data_search", False):
         for service in (each for each in services if each.get("removed") is None):
             restore_records(state, service, containers)
+
+
+def _replace_wheels(state: PlainState) -> None:
+    """Turn the wheel of the last upgrade into an archive for all architectures, and drop the digests of libraries."""
+    if upgrade := state["cluster"].get("upgrade"):
+        wheel = upgrade.pop("wheel")
+        archive = {"digest": wheel.pop("digest"), "size": wheel.pop("size")}
+        upgrade["release"] = wheel | {"archives": [archive]}
+    for machine in state.get("machines", {}).values():
+        machine.pop("dependencies", None)
 
 
 def _stored_units(service: Plain) -> Iterator[dict[str, Plain]]:

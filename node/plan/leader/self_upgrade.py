@@ -3,6 +3,8 @@
 Pure. No host restarts before all have installed the release; then one at a time: learners, voters, the leader. Hosts
 that are down are skipped, but one that fails with the new release stops the upgrade. All progress is in the state, so a
 new leader resumes it.
+
+Changes pause during an upgrade to a later format. So there all other learners follow the first one together.
 """
 
 from collections.abc import Collection, Mapping
@@ -10,6 +12,7 @@ from collections.abc import Collection, Mapping
 from node.commands import EndClusterUpgrade, GiveUpgradeTurn
 from node.model import ClusterUpgrade, Host, State
 from node.model.hosts import SILENT_ENGINE
+from node.plan.barrier import is_before_barrier
 from node.ports import ConsensusView, MemberView
 from protocol.ids import NodeId
 
@@ -34,7 +37,8 @@ def plan_cluster_upgrade(
     if upgrade is None or not upgrade.is_moving:
         return ()
     hosts = [host for host in state.hosts.values() if host.removed is None]
-    if restarting := next((host for host in hosts if host.id == upgrade.turn), None):
+    away = (host for host in hosts if host.id == upgrade.turn or upgrade.of_host(host.id).status == "restarting")
+    if restarting := next(away, None):
         return _fail_after_timeout(
             upgrade, now, STEP_TIMEOUT_MS, f"{restarting.name} has not come back from its restart: see its log"
         )
@@ -62,7 +66,10 @@ def plan_cluster_upgrade(
     host = min(ready, key=lambda host: (host.node == group.leader, host.node in group.voters, host.id))
     if why := _why_not_now(host, hosts, group.voters, healthy):
         return _fail_after_timeout(upgrade, now, CATCH_UP_TIMEOUT_MS, why)
-    return (GiveUpgradeTurn(number=upgrade.number, host_id=host.id),)
+    is_together = upgrade.changes_format and bool(done or upgrade.is_rollback) and not is_before_barrier(state)
+    learners = (each for each in ready if each.node in healthy and each.node not in group.voters and each is not host)
+    others = tuple(each.id for each in learners) if is_together else ()
+    return (GiveUpgradeTurn(number=upgrade.number, host_id=host.id, others=others),)
 
 
 def has_trouble(host: Host, member: MemberView | None) -> bool:

@@ -1,6 +1,6 @@
 """Command handlers for the rolling upgrade of Corral itself.
 
-One upgrade runs at a time, and one host restarts at a time. An upgrade can be rolled back until it is finished.
+One upgrade runs at a time, and one voter restarts at a time. An upgrade can be rolled back until it is finished.
 """
 
 import re
@@ -79,7 +79,9 @@ def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done
     last = _latest(txn)
     if not last.may_roll_back(txn.feature_level):
         raise RefusedError("Conflict", f"the upgrade to {last.release.version} is finished: there is no way back")
-    back = replace(last, number=last.number + 1, state="rolling-back", is_rollback=True, message="")
+    # The message still says why the upgrade has failed.
+    message = "" if last.is_rollback and last.state == "failed" else last.message
+    back = replace(last, number=last.number + 1, state="rolling-back", is_rollback=True, message=message)
     return _put(txn, replace(back, hosts=_rollback_targets(txn, last)))
 
 
@@ -113,12 +115,12 @@ def report_host_upgrade(txn: Txn, command: ReportHostUpgrade) -> Done:
 
 @handles(GiveUpgradeTurn)
 def give_upgrade_turn(txn: Txn, command: GiveUpgradeTurn) -> Done:
-    """Allow one host to restart into the release that it has prepared; refused during another host's turn."""
+    """Allow hosts to restart into the release that they have prepared; refused during another host's turn."""
     upgrade = _latest(txn, command.number)
-    own = upgrade.of_host(command.host_id)
-    if not upgrade.is_moving or upgrade.turn is not None or own.status != "ready":
+    chosen = {str(each): upgrade.of_host(each) for each in (command.host_id, *command.others)}
+    if not upgrade.is_moving or upgrade.turn is not None or any(own.status != "ready" for own in chosen.values()):
         raise RefusedError("Conflict", f"host 1h{command.host_id} cannot restart now")
-    hosts = {**upgrade.hosts, str(command.host_id): replace(own, status="restarting")}
+    hosts = {**upgrade.hosts, **{each: replace(own, status="restarting") for each, own in chosen.items()}}
     return _put(txn, replace(upgrade, hosts=hosts, turn=command.host_id))
 
 

@@ -26,6 +26,7 @@ from tests.fakes.consensus import FakeTransport, now_ms, running
 from tests.node.migrations.make_samples import SAMPLES
 
 pytestmark = pytest.mark.tier(2)
+NOT_EXCHANGED = ("confinement", "others")
 ME, BACKUP_KEY = "1" * 32, bytes(range(32))
 
 
@@ -61,7 +62,7 @@ def differences(old, new, path=""):
         yield ".".join(each for each in path.split(".")[1:] if not each.isdigit())
 
 
-CHANGED = {"feature_level", "cluster.awaits_data_search"}
+CHANGED = {"feature_level", "cluster.awaits_data_search", "machines.dependencies"}
 """What the migrations change or drop in the samples."""
 
 
@@ -118,7 +119,7 @@ def test_earlier_releases_read_the_exchanged_commands_but_not_the_barrier(sample
 
     def filled(kind):
         values = {"status": "done", "known": ("a",), "number": 1, "id": 1, "host_id": 1, "is_restricted": False}
-        return kind(**{name: values.get(name, "a") for name in kind.__struct_fields__ if name != "confinement"})
+        return kind(**{name: values.get(name, "a") for name in kind.__struct_fields__ if name not in NOT_EXCHANGED})
 
     snapshot = (samples[0] / "expected").read_bytes()
     with closing(ReleasedCores()) as fold:

@@ -416,6 +416,7 @@ export interface ClusterMember extends Resource {
 }
 
 export interface ClusterUpgrade extends Resource {
+  readonly changesFormat: boolean;
   readonly digest: string;
   readonly hosts: readonly HostUpgrade[];
   readonly message: string | null;

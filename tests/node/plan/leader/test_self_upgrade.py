@@ -9,13 +9,14 @@ from node import commands as c
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, CorralRelease, Refused, ReleaseArchive, State
 from node.plan.authorization import authorize_command
+from node.plan.barrier import are_changes_paused
 from node.plan.leader.self_upgrade import CATCH_UP_TIMEOUT_MS, STEP_TIMEOUT_MS, Step, plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, decode_state, encode_state, state_digest
 from tests.fakes.states import admit, done, group_of, grown, node_id
 
 ARCHIVE = ReleaseArchive(digest="ab" * 32, size=10)
-RELEASE = CorralRelease(version="9.0", feature_level=FEATURE_LEVEL + 1, archives=(ARCHIVE,))
+RELEASE = CorralRelease(version="9.0", feature_level=FEATURE_LEVEL, archives=(ARCHIVE,))
 START = c.UpgradeCluster(release=RELEASE, source=node_id(1))
 NOW = 1000
 Hosts = tuple[int, ...]
@@ -125,13 +126,22 @@ def test_rollback_reaches_hosts_in_trouble_last_and_does_not_wait_long_for_them(
     assert played(ready(4), troubled=(4,))[1] == [2, 3, 1], "an upgrade leaves them out"
 
 
-def test_level_is_held_until_the_finish_and_then_there_is_no_way_back() -> None:
-    state, _ = played(ready(3))
-    rise = c.RaiseFeatureLevel(level=RELEASE.feature_level, hosts=(1, 2, 3))
-    assert "not finished" in refusal(state, rise)
-    state = done(state, c.FinishClusterUpgrade())
+def test_after_the_finish_there_is_no_way_back() -> None:
+    state = done(played(ready(3))[0], c.FinishClusterUpgrade())
     assert "no way back" in refusal(state, c.RollBackClusterUpgrade())
-    assert done(state, rise).feature_level == RELEASE.feature_level
+
+
+def test_in_a_change_of_format_the_other_learners_follow_the_first_together() -> None:
+    start = replace(START, release=replace(RELEASE, feature_level=FEATURE_LEVEL + 1))
+    state, turns = reported(done(grown(7), start), "ready", *range(1, 8)), []
+    assert not are_changes_paused(state)
+    while isinstance(turn := plan(state)[0], c.GiveUpgradeTurn):
+        turns.append((turn.host_id, *turn.others))
+        state = done(state, turn)
+        for each in turns[-1]:
+            assert (plan(state), are_changes_paused(state)) == ((), True)
+            state = reported(state, "done", each)
+    assert turns == [(4,), (5, 6, 7), (2,), (3,), (1,)]
 
 
 def test_way_back_leads_to_the_release_before_all_unfinished_upgrades() -> None:

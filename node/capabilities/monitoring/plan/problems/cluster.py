@@ -96,10 +96,10 @@ def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Pro
     if (upgrade := cluster.upgrade) is not None and upgrade.state == "failed":
         what = f"the upgrade of Corral to {upgrade.release.version} has stopped: {upgrade.message}"
         yield _warning("upgrade", "upgrade-stuck", what, "`node upgrade` shows how far it is", upgrade.since)
-    if upgrade is not None and upgrade.state == "upgraded" and upgrade.adds_features:
-        what = f"the upgrade of Corral to {upgrade.release.version} is unfinished, so some of its safeguards are off"
-        advice = "if the release works, run `node upgrade --finish`; otherwise `node upgrade --rollback`"
-        yield replace(_warning("upgrade-unfinished", "upgrade-stuck", what, advice, upgrade.since), severity="notice")
+    if upgrade is not None and upgrade.state == "upgraded" and upgrade.changes_format:
+        what = f"changes pause until all hosts run release {upgrade.release.version} of Corral"
+        advice = "`node upgrade` names the hosts that are left to you; or run `node upgrade --rollback`"
+        yield _warning("upgrade-unfinished", "upgrade-stuck", what, advice, upgrade.since)
     if (rotation := cluster.ca_rotation) and now - rotation.since > ROTATION_MS and (step := describe_progress(state)):
         yield _warning("ca-rotation", "certificate", f"the CA's rotation is stuck at {step}", "", rotation.since)
     if view.ca_ends is not None and now >= view.ca_ends - CA_EXPIRES_SOON_MS:

@@ -176,7 +176,7 @@ def test_certificates_and_a_failed_upgrade_of_corral() -> None:
     assert kinds(replace(state, cluster=replace(state.cluster, upgrade=upgrade))) == []
     failed = replace(state.cluster, upgrade=replace(upgrade, state="failed"))
     assert kinds(replace(state, cluster=failed)) == ["host-down", "upgrade-stuck"]
-    for level, severities in ((4, []), (5, ["notice"])):
+    for level, severities in ((4, []), (5, ["warning"])):
         unfinished = replace(upgrade, state="upgraded", release=replace(release, feature_level=level))
         listed = problems_in(replace(grown(2), cluster=replace(state.cluster, upgrade=unfinished)))
         assert [each.severity for each in listed] == severities
