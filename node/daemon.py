@@ -40,6 +40,7 @@ from node.runtime.sd_notify import feed_watchdog, report_start
 from node.runtime.watchdog import Watchdog
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
+lazy from node.engine.own_containers import finish_leave, retire
 
 STOP_TIMEOUT = 8.0
 """Seconds from the signal until all remaining tasks are cancelled; a write to the disk is still completed."""
@@ -207,8 +208,6 @@ async def _remove_folders(folder: DataFolder, options: Options) -> None:
     remove_lock(options.folders.dns_socket)
     log.info("this host has left the cluster; nothing of it remains here")
     if IS_IMAGE:
-        from node.engine.own_containers import finish_leave, retire
-
         try:
             await trio.to_thread.run_sync(retire)
             await trio.to_thread.run_sync(finish_leave)

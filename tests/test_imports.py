@@ -87,7 +87,7 @@ def test_library_has_one_home(library: str) -> None:
 
 
 def test_modules_have_no_import_cycle() -> None:
-    """Imports within functions count, too."""
+    """Lazy imports count, too."""
     graph = grimp.build_graph("node", "protocol", "dns", cache_dir=None)
     TopologicalSorter({module: graph.find_modules_directly_imported_by(module) for module in graph.modules}).prepare()
 

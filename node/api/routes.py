@@ -20,14 +20,14 @@ from node.auth.browser_logins import PATH as LOGIN
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Handler, Relay, Request, Response, Tunneller
 from node.http.server.routing import PathRoute, Routes
+lazy from node.api.catalog.answers import CatalogApi
+lazy from node.api.metrics.answers import MetricsHandler
+lazy from node.api.resources.openapi import build_document
 
 
 def _catalog(api: Api) -> Handler:
     @cache
     def load() -> OtherApi:
-        # Imported late: a node that is never asked need not keep the readers of templates in memory.
-        from node.api.catalog.answers import CatalogApi
-
         return CatalogApi(api.handle).answer
 
     return lambda request: api.handle(request, lambda *asked: load()(*asked))
@@ -36,8 +36,6 @@ def _catalog(api: Api) -> Handler:
 def _metrics(api: Api) -> Handler:
     @cache
     def load() -> Handler:
-        from node.api.metrics.answers import MetricsHandler
-
         return MetricsHandler(api.context).handle
 
     return lambda request: load()(request)
@@ -48,8 +46,6 @@ def _openapi(api: Api) -> Handler:
 
     @cache
     def load() -> bytes:
-        from node.api.resources.openapi import build_document
-
         return msgspec.json.encode(build_document())
 
     async def answer(call: Call, request: Request, method: str) -> Response:

@@ -33,6 +33,8 @@ from node.model import State
 from node.parts import Part
 from node.peers.streams import Streams
 from node.state.traffic.proxies import visitor_address
+lazy from node.api.sockets.orchestrator_proxy import OrchestratorProxy
+lazy from node.auth.client_certificates import issuer_pem
 
 _KEYS_ONLY = "this address takes only the CATTLE_ACCESS_KEY and CATTLE_SECRET_KEY of a container that is to run"
 
@@ -94,8 +96,6 @@ def orchestrator_relay(context: NodeContext, api: Api, streams: Streams) -> Rela
 
     @cache
     def load() -> Relay:
-        from node.api.sockets.orchestrator_proxy import OrchestratorProxy
-
         return OrchestratorProxy(context, api.authenticate, streams).take
 
     return lambda request: load()(request)
@@ -108,8 +108,6 @@ def client_issuer(state: State) -> str | None:
     """
     if not any(row.orchestration == "swarm" for row in state.environments.values()):
         return None
-    from node.auth.client_certificates import issuer_pem
-
     return issuer_pem()
 
 

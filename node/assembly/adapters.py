@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import trio
@@ -57,9 +57,16 @@ from node.store.threaded import ThreadedStore
 from protocol.join import Endpoint
 from protocol.raft.vocabulary import DEFAULT_LIMITS, Limits, Timing
 from protocol.swim.timing import SwimTiming
+lazy from node.engine.dockerd import DockerEngine
+lazy from node.engine.memory import MemoryEngine
+lazy from node.engine.volume_files import DockerVolumeFiles
+lazy from node.network.overlay.bridge import KernelBridge
+lazy from node.network.overlay.bridge_probe import BridgeProbe
+lazy from node.network.overlay.overlay import Overlay
+lazy from node.network.overlay.vips import VipForwarder
 
-if TYPE_CHECKING:
-    from node.network.overlay.overlay import Overlay
+# A dataclass evaluates its annotations, which would load a lazy import; an alias defers that.
+type _Overlay = Overlay
 
 TIMING = Timing(election_timeout=0.7, election_spread=0.4, heartbeat_interval=0.25)
 """Raft's timing, in seconds.
@@ -109,7 +116,7 @@ class Adapters:
     peer_listeners: list[trio.SocketListener]
     open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
     engine: StreamingEngine
-    overlay: Overlay | None = None
+    overlay: _Overlay | None = None
     forwarder: Forwarder | None = None
     """Forwards the virtual IPs of services to their containers."""
     find_address: Callable[[Identity], str | None] = lambda identity: identity.address
@@ -192,19 +199,13 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
 
 
 def _with_files(adapters: Adapters, identity: Identity) -> Adapters:
-    from node.engine.volume_files import DockerVolumeFiles
-
     return replace(adapters, volume_files=DockerVolumeFiles(identity.cluster_id))
 
 
 def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:
     """Return the engine that was chosen; only its modules are loaded."""
     if options.engine == "memory":
-        from node.engine.memory import MemoryEngine
-
         return MemoryEngine(now_ms, switches=options.folders.run)
-    from node.engine.dockerd import DockerEngine
-
     run = options.folders
     return DockerEngine(
         identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=run.secrets, balancers_dir=run.balancers
@@ -212,11 +213,6 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
 
 
 def _with_overlay(adapters: Adapters) -> Adapters:
-    from node.network.overlay.bridge import KernelBridge
-    from node.network.overlay.bridge_probe import BridgeProbe
-    from node.network.overlay.overlay import Overlay
-    from node.network.overlay.vips import VipForwarder
-
     overlay = Overlay()
     return replace(
         adapters,

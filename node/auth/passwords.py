@@ -7,13 +7,13 @@ is reserved for clients that have logged in before, so that unknown clients cann
 from collections import Counter
 from collections.abc import Callable
 from functools import cache
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import Literal, TypeVar
 
 import msgspec
 import trio
-
-if TYPE_CHECKING:
-    from argon2 import PasswordHasher
+lazy import bcrypt
+lazy from argon2 import PasswordHasher
+lazy from argon2.exceptions import Argon2Error, InvalidHashError
 
 T = TypeVar("T")
 Lane = Literal["known", "strangers", "changes"]
@@ -51,8 +51,6 @@ class Verdict(msgspec.Struct, frozen=True):
 
 def hash_for_haproxy(password: str) -> str:
     """Return the bcrypt hash for a domain's user, at the cost of `htpasswd -B` (2 ms), or raise ValueError."""
-    import bcrypt
-
     if not 1 <= len(password.encode()) <= 72:
         raise ValueError("the password of a domain's user has 1 to 72 bytes")
     return bcrypt.hashpw(password.encode(), bcrypt.gensalt(5)).decode()
@@ -98,14 +96,10 @@ class Passwords:
 
 @cache
 def _hasher() -> PasswordHasher:
-    from argon2 import PasswordHasher  # Imported on the first login: most nodes never have one.
-
     return PasswordHasher(time_cost=TIME_COST, memory_cost=MEMORY_KIB, parallelism=PARALLELISM)
 
 
 def _verify(stored: str, password: str) -> Verdict:
-    from argon2.exceptions import Argon2Error, InvalidHashError
-
     try:
         _hasher().verify(stored, password)
     except Argon2Error, InvalidHashError:

@@ -8,15 +8,12 @@ of the account; a logout revokes one session.
 
 from base64 import urlsafe_b64encode
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import msgspec
+lazy import jwt
 
 from node.model import Account, SparedSession, State
 from node.state.tables.members import find_account
-
-if TYPE_CHECKING:
-    import jwt
 
 SESSION_MS = 57_600_000
 """The lifetime of a session token in milliseconds: 16 hours."""
@@ -47,8 +44,6 @@ def as_jwk(key: bytes) -> jwt.PyJWK:
 
     The JWK is bound to HS256. PyJWT deprecates keys that are passed as plain bytes.
     """
-    import jwt
-
     return jwt.PyJWK({"kty": "oct", "k": urlsafe_b64encode(key).rstrip(b"=").decode()}, _ALGORITHM)
 
 
@@ -59,8 +54,6 @@ def issue_session(
 
     `ended` is how often all sessions of the cluster have been revoked, as returned by `cluster_session_counter`.
     """
-    import jwt  # Imported on the first login: most nodes never have one.
-
     session = Session(account.id, account.sessions + ended, session_id, now_ms + SESSION_MS)
     claims = {
         "aud": _AUDIENCE,
@@ -78,8 +71,6 @@ def read_session(keys: Sequence[bytes], token: str, *, cluster_id: str, now_ms: 
     """Return the contents of a token, or None if it is not from this cluster or has expired."""
     if len(token) > MAX_TOKEN_CHARS or token.count(".") != 2:
         return None
-    import jwt
-
     for key in keys:
         try:
             claims = jwt.decode(

@@ -7,6 +7,8 @@ the query, signed with HS256 and the cluster's signing key; the client can read 
 from collections.abc import Mapping
 from typing import Any
 
+lazy import jwt
+
 from node.auth.ring import SigningKeys
 from node.auth.sessions import as_jwk
 
@@ -18,17 +20,12 @@ AUDIENCE = "socket"
 
 def issue(keys: SigningKeys, claims: Mapping[str, Any], now: int) -> str:
     """Return a ticket that is valid for five minutes from `now`, in milliseconds since the epoch."""
-    # Imported on first use: most nodes never issue a ticket.
-    import jwt
-
     times = {"iat": now // 1000, "exp": (now + LIFETIME_MS) // 1000}
     return jwt.encode({**claims, **times, "aud": AUDIENCE}, as_jwk(keys.signing[0]), algorithm="HS256")
 
 
 def read(keys: SigningKeys, token: str, now: int) -> Mapping[str, Any] | None:
     """Verify a ticket and return its claims; None if it is invalid, or expired at `now` (epoch milliseconds)."""
-    import jwt
-
     if len(token) > MAX_TOKEN_CHARS:
         return None
     for key in keys.signing:

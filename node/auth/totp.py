@@ -5,6 +5,9 @@ from base64 import b32decode, b32encode
 from random import Random
 from urllib.parse import quote
 
+lazy from cryptography.hazmat.primitives.hashes import SHA1
+lazy from cryptography.hazmat.primitives.twofactor.hotp import HOTP
+
 from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
 from node.auth.throttle import BackoffRule
 from node.model import SecondFactor
@@ -31,9 +34,6 @@ def key_uri(key: str, login: str) -> str:
 
 def code_at(key: str, step: int) -> str:
     """Return the TOTP code for a time step, which is the time since the epoch divided by STEP_MS."""
-    from cryptography.hazmat.primitives.hashes import SHA1
-    from cryptography.hazmat.primitives.twofactor.hotp import HOTP
-
     return HOTP(b32decode(key), DIGITS, SHA1()).generate(step).decode()
 
 

@@ -1,7 +1,11 @@
 """The command line: `node`, also called `corral`.  It only talks to the API; the daemon makes the decisions."""
 
+import gc
 import os
 import sys
+lazy import signal
+
+lazy from node.cli.whole_imports import defer_sigint_in_imports
 
 INTERRUPT_REPEAT_DELAY = 0.01
 """Seconds after which SIGINT is raised again if Python has swallowed a KeyboardInterrupt in a finalizer.
@@ -18,12 +22,8 @@ def main() -> None:
     _yield_to_node_js()
     sys.unraisablehook = _repeat_lost_interrupt
     try:
-        import gc
-
-        from node.cli.whole_imports import defer_sigint_in_imports
-
         defer_sigint_in_imports()
-        from node.cli.root import run
+        from node.cli.root import run  # noqa: PLC0415 - Ctrl-C during this import is handled here
     except KeyboardInterrupt:
         # The same text and code as in node.cli.errors, which may not be imported yet.
         sys.stderr.write("interrupted: nothing was sent to the cluster\n")
@@ -53,8 +53,6 @@ def _repeat_lost_interrupt(lost: sys.UnraisableHookArgs) -> None:
     if not isinstance(lost.exc_value, KeyboardInterrupt):
         sys.__unraisablehook__(lost)
         return
-    import signal
-
     if hasattr(signal, "setitimer"):  # On Windows, the user presses Ctrl-C again.
         signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
         signal.setitimer(signal.ITIMER_REAL, INTERRUPT_REPEAT_DELAY)

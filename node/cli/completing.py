@@ -5,16 +5,13 @@ After any error, nothing is completed and nothing is printed.
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy from click.shell_completion import CompletionItem
 
 from node.cli.settings import settings_of
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
-
-    from node.cli.session import ApiSession
+lazy from node.cli.session import ApiSession
 
 Complete = Callable[[click.Context, click.Parameter, str], "list[CompletionItem]"]
 """A callback for click's `shell_complete`."""
@@ -59,10 +56,6 @@ def _names(session: ApiSession, noun: str) -> Sequence[str]:
 
 def _complete(find: Callable[[ApiSession], Any]) -> Complete:
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        from click.shell_completion import CompletionItem
-
-        from node.cli.session import ApiSession
-
         session = ApiSession(settings_of(ctx), os.environ)
         try:
             names = list(find(session))

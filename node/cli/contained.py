@@ -15,6 +15,9 @@ from node.cli.errors import CliError
 from node.config import Folders
 from node.installation import container
 from node.installation.container import DOCKER_SOCKET, IMAGE, LEFT, docker_run_command, missing_options, on_host
+lazy from node.engine.own_containers import disable_own_restart, inspect_self
+lazy from node.ports import EngineError
+lazy from node.store.files import write_private
 
 VARIABLES = ("CATTLE_AGENT_IP", "CATTLE_HOST_LABELS")
 """The environment variables that are carried over into a suggested `docker run` command."""
@@ -27,9 +30,6 @@ def check_container(folders: Folders) -> Mapping[str, Any]:
     Also links the host's programs into the container. Raises CliError if no node can run. If `docker run` options are
     missing, the error shows the correct command, and the container's restart policy is turned off if possible.
     """
-    from node.engine.own_containers import disable_own_restart, inspect_self
-    from node.ports import EngineError
-
     if not os.path.exists(DOCKER_SOCKET):
         raise _missing_options_error([f"-v {DOCKER_SOCKET}:{DOCKER_SOCKET}"], folders, None)
     try:
@@ -90,9 +90,6 @@ def advise_member(folders: Folders) -> str:
 
 
 def _name_and_image() -> tuple[str, str]:
-    from node.engine.own_containers import inspect_self
-    from node.ports import EngineError
-
     try:
         own = inspect_self()
     except EngineError:
@@ -106,8 +103,6 @@ def save_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
     A `docker run` command that joins with the API `url` and the join `token` is appended. Returns a message for
     Docker's log, which has no secrets and says how to read the file.
     """
-    from node.store.files import write_private
-
     name, image = _name_and_image()
     line = docker_run_command(["join", url, "--token", token], Folders(), image)
     folders.run.mkdir(mode=0o755, parents=True, exist_ok=True)

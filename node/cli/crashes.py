@@ -16,6 +16,7 @@ from typing import Any
 from node.cli.errors import CliError
 from node.cli.output import clean
 from node.cli.session import ApiSession
+lazy from node.cli.sockets import SocketEnded, connect_with
 
 Json = dict[str, Any]
 
@@ -172,8 +173,6 @@ def _may_be_unhealthy(row: Json) -> bool:
 
 def last_lines(session: ApiSession, row: Json) -> tuple[str, ...]:
     """Return the last lines of a container's log; none if it cannot be read."""
-    from node.cli.sockets import SocketEnded, connect_with
-
     try:
         access = session.act("container", str(row["id"]), "logs", {"follow": False, "lines": LAST_LINES})
         socket = connect_with(session.target, access)

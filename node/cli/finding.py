@@ -19,6 +19,7 @@ from node.cli.names import (
     pick_serving,
 )
 from node.cli.session import ApiSession
+lazy from node.cli.client import ApiFailure
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,8 +95,6 @@ def check_role(session: ApiSession, noun: str, found: NamedRow, action: str) -> 
     Otherwise either the user's role or the resource's state may be hiding the actions. To tell which, this function
     really POSTs `action`, and ignores every API error except 403.
     """
-    from node.cli.client import ApiFailure
-
     if set(found.row.get("actions") or ()) <= {"logs"}:
         try:
             session.act(noun, found.id, action)

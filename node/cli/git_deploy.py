@@ -17,6 +17,7 @@ from node.capabilities.catalog.git import LISTED_BYTES, Git, GitError, limit_pro
 from node.capabilities.catalog.job import FetchJob, FetchLimits
 from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.model import GitCommit
+lazy from node.cli.compose.checkouts import deploy_checkout
 
 MAX_CHECKOUT_BYTES = 1 << 30
 MAX_DEPTH = 64
@@ -102,8 +103,6 @@ def _run(job: FetchJob, scratch: Path) -> None:
     _answer(msgspec.json.encode(head))
     if git is None or head.commit is None or job.only_id:
         return
-    from node.cli.compose.checkouts import deploy_checkout  # Polls need not load the command line.
-
     if not (line := sys.stdin.buffer.readline()):
         return
     print(f"Deploying commit {head.commit.id[:12]} by {head.commit.author}: {head.commit.subject}", file=sys.stderr)

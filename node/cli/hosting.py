@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 import click
 
@@ -26,13 +26,26 @@ from node.config import DATA_DIR, RUN_DIR, ApiTls, ConfigError, Folders, PlainHt
 from node.installation.container import IS_IMAGE, MEMBER, MEMBERSHIP
 from node.installation.startup_signals import hold_signals
 from node.installation.unit import SYSTEMD, render_unit
-
-if TYPE_CHECKING:
-    from node.cli.joining.leftovers import Leftovers
-    from node.network.addresses import AdvertiseAddress
-    from node.ports import EngineVersion
-    from node.store.identity import DataFolder, Identity
-    from protocol.join import Finding, KernelFeatures
+lazy import node
+lazy from node.cli.joining.leftovers import Leftovers, LeftoversError, find_leftovers
+lazy from node.engine.dockerd import DockerEngine
+lazy from node.engine.memory import MemoryEngine
+lazy from node.membership.api_certificate import CertificateFilesError, check_files
+lazy from node.membership.preflight import render_findings
+lazy from node.network.addresses import (
+    AdvertiseAddress,
+    AdvertiseAddressError,
+    find_overlaps,
+    local_interfaces,
+    local_routes,
+    pick_advertise_address,
+)
+lazy from node.network.overlay.overlay import FAILURES, Overlay
+lazy from node.plan.host.overlay_model import TUNNELS
+lazy from node.ports import EngineVersion
+lazy from node.store.files import CorruptFileError
+lazy from node.store.identity import DataFolder, FolderInUseError, Identity
+lazy from protocol.join import Finding, KernelFeatures
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -198,8 +211,6 @@ def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
         return replace(chosen, certificate=None, key=None)
     if host.api_cert is None or host.api_key_file is None:
         raise click.UsageError("--api-cert and --api-key-file go together")
-    from node.membership.api_certificate import CertificateFilesError, check_files
-
     certificate, key = host.api_cert.absolute(), host.api_key_file.absolute()
     try:
         check_files(certificate, key, time.time())
@@ -218,9 +229,6 @@ def host_name(wanted: str | None) -> str:
 
 def load_identity(daemon_settings: DaemonSettings) -> Identity | None:
     """Return this host's identity; None on a new host."""
-    from node.store.files import CorruptFileError
-    from node.store.identity import DataFolder
-
     try:
         return DataFolder(daemon_settings.folders.data).load()
     except CorruptFileError as error:
@@ -241,8 +249,6 @@ def locked_data_folder(daemon_settings: DaemonSettings) -> Iterator[DataFolder]:
     Enter the block before contacting a cluster: a host that is admitted and then cannot save its identity would remain
     a member that never starts. Raises CliError if the folder is in use or not writable.
     """
-    from node.store.identity import DataFolder
-
     folder = DataFolder(daemon_settings.folders.data)
     existed = folder.path.exists()
     try:
@@ -256,16 +262,12 @@ def locked_data_folder(daemon_settings: DaemonSettings) -> Iterator[DataFolder]:
 
 def _discard_new_folder(folder: DataFolder) -> None:
     """Remove a folder that is still unused, unless another process has locked it."""
-    from node.store.identity import FolderInUseError
-
     with suppress(OSError, FolderInUseError):
         folder.acquire()  # Ctrl-C may have come between the creation of the folder and its lock.
         folder.discard_if_fresh()
 
 
 def _lock(folder: DataFolder, daemon_settings: DaemonSettings) -> None:
-    from node.store.identity import FolderInUseError
-
     try:
         folder.acquire()
     except FolderInUseError as error:
@@ -284,8 +286,6 @@ def choose_address(wanted: str | None, overlay_network: str) -> AdvertiseAddress
     With None, a local address outside the CIDR `overlay_network` is chosen. Raises CliError if the choice is ambiguous,
     or if `wanted` is AUTO.
     """
-    from node.network.addresses import AdvertiseAddressError, local_interfaces, pick_advertise_address
-
     if wanted == AUTO:
         why = "only a host that joins can ask the cluster for its address"
         raise CliError(f"--advertise {AUTO} cannot be used here", why, "give the public address: --advertise ADDRESS")
@@ -299,8 +299,6 @@ def choose_address(wanted: str | None, overlay_network: str) -> AdvertiseAddress
 
 def own_addresses() -> tuple[str, ...]:
     """Return every address of this host."""
-    from node.network.addresses import local_interfaces
-
     return tuple(address for interface in local_interfaces() for address in interface.addresses)
 
 
@@ -308,8 +306,6 @@ async def detect_leftovers(daemon_settings: DaemonSettings) -> Leftovers | None:
     """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
     if not daemon_settings.has_overlay:
         return None
-    from node.cli.joining.leftovers import LeftoversError, find_leftovers
-
     try:
         return await find_leftovers(daemon_settings.folders.dns_socket)
     except LeftoversError as error:
@@ -319,8 +315,6 @@ async def detect_leftovers(daemon_settings: DaemonSettings) -> Leftovers | None:
 
 async def clear_leftovers(leftovers: Leftovers) -> None:
     """Remove what a former membership left, and say so."""
-    from node.cli.joining.leftovers import LeftoversError
-
     try:
         cleared = await leftovers.remove()
     except LeftoversError as error:
@@ -330,9 +324,6 @@ async def clear_leftovers(leftovers: Leftovers) -> None:
 
 def find_overlapping_routes(network: str, leftovers: Leftovers | None = None) -> tuple[str, ...]:
     """Return this host's routes that overlap the CIDR `network`, except those of Corral's tunnels and `leftovers`."""
-    from node.network.addresses import find_overlaps, local_routes
-    from node.plan.host.overlay_model import TUNNELS
-
     return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
 
 
@@ -341,13 +332,9 @@ async def probe_kernel(daemon_settings: DaemonSettings) -> KernelFeatures:
 
     With the in-memory engine, everything counts as supported.
     """
-    from protocol.join import KernelFeatures
-
     if not daemon_settings.has_overlay:
         # An engine in memory needs no overlay, so nothing is missing.
         return KernelFeatures(wireguard_kernel=True, wireguard_go=True, vxlan=True, tun=True, nft=True)
-    from node.network.overlay.overlay import FAILURES, Overlay
-
     try:
         found = await Overlay().probe()
     except FAILURES as error:
@@ -365,18 +352,12 @@ async def probe_kernel(daemon_settings: DaemonSettings) -> KernelFeatures:
 def engine_version_fetcher(daemon_settings: DaemonSettings) -> Callable[[], Awaitable[EngineVersion]]:
     """Return a function that gets the version of the engine."""
     if daemon_settings.engine == "memory":
-        from node.engine.memory import MemoryEngine
-
         return MemoryEngine(now_ms=lambda: 0).version
-    from node.engine.dockerd import DockerEngine
-
     return DockerEngine("", resolv_dir=daemon_settings.folders.data).version
 
 
 def print_findings(findings: Sequence[Finding], *, file: Any = None) -> None:
     """Print one line for each preflight finding, to `file` or by default to standard error."""
-    from node.membership.preflight import render_findings
-
     for line in render_findings(findings):
         click.echo(line, err=file is None, file=file)
 
@@ -427,8 +408,6 @@ def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str
     `path` is `sys.path`. If its first entry is the source checkout, as with `python -m node`, the checkout is prepended
     to PYTHONPATH.
     """
-    import node
-
     root = str(Path(node.__file__ or "").resolve().parent.parent)
     if not path or os.path.realpath(path[0] or os.curdir) != root:
         return variables

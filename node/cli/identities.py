@@ -11,6 +11,7 @@ from urllib.parse import quote
 from node.cli.errors import CliError
 from node.cli.output import clean
 from node.cli.session import ApiSession
+lazy from node.cli.client import ApiFailure
 
 Json = dict[str, Any]
 _ACCOUNT_ID = re.compile(r"1a[1-9][0-9]{0,18}\Z")
@@ -23,8 +24,6 @@ def fetch_identity(session: ApiSession, kind: str, external_id: str) -> Json:
 
     If the identity is unknown or the provider is down, returns a stub whose `login` is None.
     """
-    from node.cli.client import ApiFailure
-
     try:
         return session.client.get(f"/v1/identities/{quote(f'{kind}:{external_id}', safe=':')}")
     except ApiFailure as failure:

@@ -16,6 +16,7 @@ import click
 
 from node.cli.errors import CliError
 from node.cli.options import all_options
+lazy from node.model.images import image_from_user_input, image_name_error
 
 F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
@@ -178,8 +179,6 @@ def check_image(image: str) -> None:
     """Raise UsageError unless `image` is a valid image reference."""
     if not image or any(character.isspace() for character in image):
         raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.30-alpine")
-    from node.model.images import image_from_user_input, image_name_error  # Help does not load the model.
-
     if (fault := image_name_error(image_from_user_input(image))) is not None:
         raise click.UsageError(f"{image!r} is not an image: {fault}")
 
@@ -241,8 +240,6 @@ def launch_config(
     CPUs. Options that were not given are left out of the result.
     """
     check_image(image)
-    from node.model.images import image_from_user_input
-
     made: Json = {"imageUuid": f"docker:{image_from_user_input(image)}"}
     made |= {"ports": [check_port(each) for each in ports]} if ports else {}
     pairs = read_pairs((line for file in files for line in read_env_file(file)), "--env-file", os.environ)

@@ -16,6 +16,8 @@ from node.engine.secret_folder import SecretFolder
 from node.installation.container import IS_IMAGE
 from node.ports import EngineError, StreamingEngine
 from node.store.identity import Identity
+lazy from node.capabilities.orchestrators.part import remove_stopped
+lazy from node.engine.dockerd import DockerEngine
 
 
 def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
@@ -51,8 +53,6 @@ async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
 
     `cluster_id` is the id of the Corral cluster that the host was in; empty if unknown.
     """
-    from node.capabilities.orchestrators.part import remove_stopped
-
     try:
         await remove_stopped(folders.data, _docker_engine(folders, cluster_id))
     except EngineError as error:
@@ -60,8 +60,6 @@ async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
 
 
 def _docker_engine(folders: Folders, cluster_id: str) -> StreamingEngine:
-    from node.engine.dockerd import DockerEngine
-
     return DockerEngine(cluster_id, resolv_dir=folders.data / "resolv")
 
 

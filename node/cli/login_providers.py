@@ -19,6 +19,7 @@ from node.cli.output import clean
 from node.cli.passwords import read_login, read_password
 from node.cli.session import ApiSession, pass_session
 from node.model import ProviderKind
+lazy from node.cli.client import ApiFailure
 
 Json = dict[str, Any]
 POLL_SECONDS, WAIT_SECONDS = 1.0, 600.0
@@ -96,8 +97,6 @@ def _enable(session: ApiSession, kind: ProviderKind, options: Json) -> None:
 
 
 def _log_in(session: ApiSession, kind: ProviderKind, login: str, from_stdin: bool) -> str:
-    from node.cli.client import ApiFailure
-
     code = f"{login}:{read_password(f'Password of {login}', from_stdin=from_stdin)}"
     try:
         session.client.post("/v1/token", {"code": code, "authProvider": kind, "setUp": True})
@@ -115,8 +114,6 @@ def _is_required(session: ApiSession, kind: ProviderKind) -> bool:
 
 
 def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> str:
-    from node.cli.client import ApiFailure
-
     was_required = _is_required(session, kind)
     click.echo(
         f"Open this address in a browser, and log in; it makes an administrator:\n  {draft['setUpUrl']}", err=True

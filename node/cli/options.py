@@ -6,14 +6,14 @@ before or after the command's name; if it is given in both places, the later val
 
 import math
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import click
+lazy from click.shell_completion import CompletionItem
 
 from node.cli.settings import META_KEY, WAIT_TIMEOUT
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from node.cli.completing import complete_names
+lazy from node.cli.fields import check_template
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -43,8 +43,6 @@ def _store_output(ctx: click.Context, param: click.Parameter, value: str | None)
 
 def _store_template(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
     """Check a template before anything is sent; `json`, `yaml` and `table` are names of formats, as in Docker."""
-    from node.cli.fields import check_template
-
     noted = ctx.meta.setdefault(META_KEY, {})
     if value == "json":
         noted["template"] = "{{json .}}"
@@ -82,8 +80,6 @@ def all_options[F: Callable[..., Any]](options: Sequence[Callable[[F], F]]) -> C
 
 def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], list[CompletionItem]]:
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        from node.cli.completing import complete_names
-
         return complete_names(noun)(ctx, param, incomplete)
 
     return complete

@@ -4,14 +4,12 @@ A password is only sent in the body of one request, and stored nowhere.
 """
 
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from node.cli.errors import CliError
-
-if TYPE_CHECKING:
-    from node.cli.client import Client
+lazy from node.cli.client import ApiFailure, Client
 
 STDIN_HELP = "Read the password from a line of standard input."
 
@@ -46,8 +44,6 @@ def post_with_second_factor(client: Client, path: str, body: dict[str, str]) -> 
 
     If the API demands a second factor, ask the user for a code and repeat the request with it.
     """
-    from node.cli.client import ApiFailure
-
     try:
         return client.post(path, body)
     except ApiFailure as failure:
@@ -61,8 +57,6 @@ def post_until_code_accepted(client: Client, path: str, body: dict[str, str]) ->
 
     On a terminal, ask again after a wrong code, so that the user need not set the app up again.
     """
-    from node.cli.client import ApiFailure
-
     while True:
         try:
             return client.post(path, {**body, "secondFactor": read_code("Code that the app shows")})

@@ -10,6 +10,7 @@ import click
 from node.cli.errors import CliError, with_program_name
 from node.cli.fields import check_filters, matches, render_template, template_columns
 from node.cli.output import Column, render_table
+lazy from node.compose.syntax import render_yaml
 
 Json = dict[str, Any]
 
@@ -86,6 +87,4 @@ class Printer:
 
 
 def _yaml(row: Json) -> str:
-    from node.compose.syntax import render_yaml
-
     return render_yaml(row)

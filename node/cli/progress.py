@@ -8,16 +8,15 @@ import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import click
+lazy from rich.console import Console
+lazy from rich.progress import BarColumn, DownloadColumn, Progress, TaskID, TransferSpeedColumn
 
 from node.cli.output import wrap_message
 from node.cli.session import ApiSession, is_coloured
 from node.sizes import render_size
-
-if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +86,6 @@ class TerminalDisplay:
 
     @cached_property
     def _bars(self) -> Progress:
-        from rich.console import Console
-        from rich.progress import BarColumn, DownloadColumn, Progress, TransferSpeedColumn
-
         console = Console(stderr=True, width=self._width, color_system="auto" if self._colour else None)
         return Progress(BarColumn(), DownloadColumn(binary_units=True), TransferSpeedColumn(), console=console)
 

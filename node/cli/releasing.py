@@ -8,6 +8,7 @@ from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession
+lazy from node.cli.client import ApiFailure
 
 Json = dict[str, Any]
 
@@ -75,8 +76,6 @@ def restore_release(session: ApiSession, stack: Json, number: int | None, *, yes
     Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used, a
     domain loses a restriction, or a scheduled job is left with a build that may be later than the release.
     """
-    from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
-
     if not stack.get("release"):
         raise CliError(f"stack {clean(stack['name'])} has no releases", try_="see `node service history SERVICE`")
     try:

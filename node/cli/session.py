@@ -12,7 +12,7 @@ import shutil
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Concatenate
+from typing import Any, Concatenate
 
 import click
 
@@ -32,9 +32,8 @@ from node.cli.output import clean
 from node.cli.printer import Printer
 from node.cli.reach import Target, pick_target
 from node.cli.settings import Settings, settings
-
-if TYPE_CHECKING:
-    from node.cli.client import Client
+lazy from node.cli.client import Client
+lazy from node.cli.known_hosts import connect_to_any
 
 Json = dict[str, Any]
 
@@ -144,9 +143,6 @@ class ApiSession:
     @cached_property
     def client(self) -> Client:
         """The connection to the API. If a context's host is down, this also changes `target` to another one."""
-        from node.cli.client import Client
-        from node.cli.known_hosts import connect_to_any
-
         if self.target.context_name is None or self.target.authority is None or self.target.base.startswith("http:"):
             return Client(self.target, note=self.note)
         client = connect_to_any(self.target, contexts.config_file(self.variables).with_name("hosts"), self.note)

@@ -6,12 +6,11 @@ from http import HTTPStatus
 from node.cli.errors import CliError
 from node.cli.output import clean
 from node.cli.session import ApiSession
+lazy from node.cli.client import ApiFailure
 
 
 def warn_of_shared_data(session: ApiSession, names: Collection[str]) -> None:
     """Print the notices that concern one of the stacks, services (`stack/service`) or containers `names`."""
-    from node.cli.client import ApiFailure  # Imported late, since --help must not load the HTTP client.
-
     try:
         problems = session.client.list(f"{session.scope}/problems") if names else []
     except CliError as error:

@@ -4,8 +4,10 @@ Supports TCP, TLS and the unix socket, and limits the size of messages.  Explain
 handshake was refused.  Rules: RFC 6455, by wsproto.
 """
 
+import base64
 import contextlib
 import json
+import os
 import socket
 import ssl
 import time
@@ -13,10 +15,16 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+lazy from wsproto.connection import CLIENT, Connection
+lazy from wsproto.events import CloseConnection, Message, Ping, TextMessage
+lazy from wsproto.utilities import LocalProtocolError, generate_accept_token
+
 from node.cli.errors import CliError
 from node.cli.reach import Target
 from node.cli.trust import explain_verify_error
 from node.http.rendering import render_request
+lazy from node.cli.client import tls_context
+lazy from node.http.parser import InvalidMessage, ResponseParser
 
 CONNECT_TIMEOUT = 10.0
 """Timeout in seconds for connecting, and for each read and write of the handshake."""
@@ -44,8 +52,6 @@ class ClientSocket:
 
     def __init__(self, connection: socket.socket, trailing: bytes = b"") -> None:
         """Wrap a `connection` whose handshake is done. `trailing` holds the bytes already read past the handshake."""
-        from wsproto.connection import CLIENT, Connection
-
         self._connection = connection
         self._ws = Connection(CLIENT, trailing_data=trailing)
         self._outgoing = bytearray()
@@ -63,8 +69,6 @@ class ClientSocket:
 
     def post(self, message: str) -> None:
         """Send a text message as far as possible without blocking; `flush` sends the rest."""
-        from wsproto.events import TextMessage
-
         self._outgoing += self._ws.send(TextMessage(message))
         self.flush()
 
@@ -101,17 +105,12 @@ class ClientSocket:
 
     def close(self) -> None:
         """Close the connection properly."""
-        from wsproto.events import CloseConnection
-        from wsproto.utilities import LocalProtocolError
-
         with contextlib.suppress(SocketEnded, LocalProtocolError):
             self._outgoing += self._ws.send(CloseConnection(1000))
             self.flush()
         self._connection.close()
 
     def _next_message(self) -> str | bytes | None:
-        from wsproto.events import CloseConnection, Message, Ping
-
         for event in self._ws.events():
             match event:
                 case Message(data=piece, message_finished=is_whole):
@@ -142,9 +141,6 @@ def connect_with(target: Target, access: Mapping[str, Any], extra_query: str = "
 
 def connect(target: Target, path: str, headers: Mapping[str, str] | None = None) -> ClientSocket:
     """Open the websocket at `path`; raise CliError with the reason if that fails."""
-    import base64
-    import os
-
     key = base64.b64encode(os.urandom(16)).decode()
     lines = {
         "Host": urlsplit(target.base).netloc,
@@ -177,8 +173,6 @@ def _authorization(target: Target) -> dict[str, str]:
         return {"Authorization": f"Bearer {target.session}"}
     if target.access_key is None and target.secret_key is None:
         return {}
-    import base64
-
     pair = f"{target.access_key or ''}:{target.secret_key or ''}"
     return {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
 
@@ -193,8 +187,6 @@ def _dial(target: Target) -> socket.socket:
         plain = socket.create_connection((url.hostname or "", port), CONNECT_TIMEOUT, source)
         if url.scheme != "https":
             return plain
-        from node.cli.client import tls_context
-
         return tls_context(target).wrap_socket(plain, server_hostname=url.hostname)
     except ssl.SSLCertVerificationError as error:
         raise explain_verify_error(error, target.place) from None
@@ -215,10 +207,6 @@ def _dial_unix(path: str) -> socket.socket:
 
 def _read_handshake(target: Target, connection: socket.socket, key: str) -> bytes:
     """Return the bytes that follow the response, or raise an error unless the response accepts this handshake."""
-    from wsproto.utilities import generate_accept_token
-
-    from node.http.parser import InvalidMessage, ResponseParser
-
     parser, head = ResponseParser("GET"), None
     try:
         while (head := parser.take_head()) is None:

@@ -28,6 +28,7 @@ from node.cli.progress import NoDisplay, display_for
 from node.cli.session import ApiSession
 from node.cli.settings import WAIT_TIMEOUT
 from node.cli.shared_data import warn_of_shared_data
+lazy from node.cli.client import ApiFailure
 
 Json = dict[str, Any]
 
@@ -334,8 +335,6 @@ def _containers_in(goal: Goal, row: Json) -> tuple[Json, ...]:
 
 
 def _row_of(session: ApiSession, goal: Goal, **params: str) -> Json | None:
-    from node.cli.client import ApiFailure
-
     try:
         return session.client.get(session.path(goal.noun, goal.id), **params)
     except ApiFailure as failure:

@@ -80,6 +80,8 @@ from node.ports import (
 )
 from node.runtime.error_groups import first_error
 from node.store.files import write_private
+lazy from node.engine.rsync import RsyncCopier
+lazy from node.engine.stacks import DockerStacks
 
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
@@ -492,8 +494,6 @@ class DockerEngine:
 
     def copier(self) -> VolumeCopier:
         """Return the copier that transfers volumes between hosts."""
-        from node.engine.rsync import RsyncCopier
-
         return RsyncCopier(self._call, self._cluster_id, self._resolv_dir.with_name("moves"))
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
@@ -553,8 +553,6 @@ class DockerEngine:
     @property
     def stacks(self) -> StackClient:
         """A client for Docker Swarm stacks."""
-        from node.engine.stacks import DockerStacks  # Only Swarm needs it.
-
         return DockerStacks(self._url, self._call)
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:

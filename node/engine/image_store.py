@@ -40,6 +40,7 @@ from node.model.local_images import (
     local_reference,
 )
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
+lazy from node.engine import buildkit
 
 _ORIGIN = re.compile(rf"{re.escape(PREFIX)}(.+):built-([0-9]{{1,15}})-on-([0-9]{{1,15}})(?:-for-([0-9]{{1,15}}))?")
 _LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
@@ -93,8 +94,6 @@ class DockerImages:
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Build an image and return its id. `read` supplies the build context, and `say` receives the output."""
-        from node.engine import buildkit
-
         if options.is_confined and not await buildkit.can_confine(self._url):
             raise EngineError("failed", buildkit.CANNOT_CONFINE)
         async with self._cache.admit(say, options) as may_use_cache:

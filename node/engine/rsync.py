@@ -25,6 +25,7 @@ from node.installation.container import IS_IMAGE
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import CopyPass, EngineError
 from node.runtime.untrusted_files import read_head
+lazy from node.engine.own_containers import inspect_self
 
 MOVE_LABEL = "io.corral.move"
 """Label with a move's uuid, on its containers and on the volumes that it created.  A move writes to no other volume."""
@@ -225,8 +226,6 @@ def _empty_image(uuid: str) -> str:
 def _rsync_image(client: docker.APIClient, uuid: str) -> tuple[str, list[str]]:
     """Return the image for the rsync container, and the host folders to mount so that it has rsync."""
     if IS_IMAGE:
-        from node.engine.own_containers import inspect_self
-
         return inspect_self()["Image"], []
     if not client.images(name=(image := _empty_image(uuid))):
         client.import_image_from_data(bytes(1024), *image.split(":"))

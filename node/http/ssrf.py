@@ -9,6 +9,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, ip_address
 
+lazy from node.network.addresses import local_interfaces
+
 _SPECIAL_NETWORKS = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
 _METADATA_ADDRESSES = ("100.100.100.200", "168.63.129.16", "192.0.0.192", "fd00:ec2::254")
 """Metadata services of the clouds that do not use a link-local address."""
@@ -43,8 +45,6 @@ def is_internal(address: str, cluster_networks: Sequence[str]) -> bool:
 
 def _is_on_this_host(address: str) -> bool:
     """Return whether the kernel's route to an address ends at this host or at one of its containers."""
-    from node.network.addresses import local_interfaces  # The process that fetches catalogs need not load this.
-
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
         probe.connect((address, 9))
         source = probe.getsockname()[0]

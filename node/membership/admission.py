@@ -65,6 +65,7 @@ from protocol.pki import (
 from protocol.probe import derive_probe_key
 from protocol.seal import open_sealed
 from protocol.swim.messages import Address
+lazy from node.model.kubernetes_release import release_of
 
 PROBE_SECONDS = 30.0
 """Seconds for which this node answers a joining host's network probes."""
@@ -311,8 +312,6 @@ def orchestration_findings(state: State, environment_id: int) -> tuple[Finding, 
     """
     choice: str = state.environments[environment_id].orchestration
     if choice == "kubernetes":
-        from node.model.kubernetes_release import release_of
-
         choice += f" {release_of(state, environment_id).version}"
     return () if choice == "cattle" else (Finding(ORCHESTRATION, "ok", choice),)
 

@@ -11,7 +11,6 @@ import socket
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 import trio
@@ -27,10 +26,8 @@ from node.runtime.logs import describe_error
 from node.sizes import render_size
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
 from protocol.join import Finding, JoinFacts, KernelFeatures
-
-if TYPE_CHECKING:
-    from node.model import Host
-    from protocol.pki import Certificate
+lazy from node.model import Host
+lazy from protocol.pki import Certificate
 
 DISK_FAIL_BYTES = 64 * 2**20
 DISK_WARN_BYTES = 512 * 2**20

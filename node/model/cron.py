@@ -9,6 +9,9 @@ Command handlers may call only `check_syntax`: time zone data differs between ho
 import re
 from datetime import datetime
 from functools import lru_cache
+lazy from zoneinfo import TZPATH, ZoneInfo, ZoneInfoNotFoundError
+
+lazy from cronsim import CronSim, CronSimError
 
 MAX_LENGTH = 200
 """Maximum characters of an expression, and of the name of a time zone."""
@@ -37,8 +40,6 @@ def _unknown_zone(zone: str) -> ValueError:
 
 def system_zone_folders() -> tuple[str, ...]:
     """Return the folders in which a time zone is looked up first. The package tzdata comes after them."""
-    from zoneinfo import TZPATH
-
     return TZPATH
 
 
@@ -64,10 +65,6 @@ def _cached_search(expression: str, zone: str, after: int) -> int | str:
 
 
 def _search(expression: str, zone: str, after: int) -> int:
-    from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
-
-    from cronsim import CronSim, CronSimError
-
     check_syntax(expression, zone)
     try:
         rules = ZoneInfo(zone)

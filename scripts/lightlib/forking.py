@@ -19,6 +19,10 @@ from multiprocessing.connection import wait
 from pathlib import Path
 from typing import NoReturn
 
+lazy from node import cli, daemon
+lazy from node.installation import startup_signals
+lazy from node.runtime import failpoints
+
 LOADED = (
     __name__,
     "httpx",
@@ -95,10 +99,6 @@ def _exec(path: str, argv: Sequence[str], variables: Mapping[str, str]) -> NoRet
 
 def _run(program: Program) -> None:
     """Be `python -m node` in the new process."""
-    from node import cli, daemon
-    from node.installation import startup_signals
-    from node.runtime import failpoints
-
     _leave_session()
     for number, (path, mode) in enumerate(((program.stdin, "rb"), (program.stdout, "ab"), (program.stderr, "ab"))):
         with path.open(mode) as file:

@@ -21,6 +21,8 @@ from node.config import api_url, client_context_name
 from node.model import Environment, host_of_node
 from node.plan.api_names import LOOPBACK, api_names
 from node.plan.authority import trusted_cas
+lazy from node.auth.client_certificates import new_client_certificate
+lazy from node.compose.syntax import render_yaml
 
 
 class ClientConfig(msgspec.Struct, frozen=True):
@@ -78,8 +80,6 @@ def _find_server(call: Call, *, is_docker: bool) -> tuple[str, str, bool]:
 
 
 def _render_kubeconfig(name: str, url: str, authority: str, token: str, *, lacks_name: bool) -> str:
-    from node.compose.syntax import render_yaml
-
     cluster = {
         "server": url,
         "certificate-authority-data": base64.b64encode(authority.encode()).decode(),
@@ -97,8 +97,6 @@ def _render_kubeconfig(name: str, url: str, authority: str, token: str, *, lacks
 
 
 async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
-    from node.auth.client_certificates import new_client_certificate
-
     is_docker, account_id, key = row.orchestration == "swarm", call.caller.account_id, new_api_key(call.rng)
     base, authority, lacks_name = _find_server(call, is_docker=is_docker)
     url = f"{base}/r/projects/{format_id('project', row.id)}/{row.orchestration}"

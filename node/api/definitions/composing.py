@@ -20,6 +20,7 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, to_com
 from node.http.server.errors import ApiError
 from node.model import Service, Stack
 from node.runtime.checkpoints import list_off_loop, off_loop
+lazy from node.compose.write import write_files
 
 
 def _compose_values(call: Call, row: ComposeFiles) -> Values:
@@ -56,9 +57,6 @@ def _exported(call: Call, row: Stack, chosen: set[int]) -> list[Service]:
 
 
 async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
-    # Imported late, as the reader is in node.api.definitions.stack_files.
-    from node.compose.write import write_files
-
     chosen = _exported(call, row, set(data.get("serviceIds") or ()))
     chosen = [replace(one, domains=visible_domains(call, one)) for one in chosen]
     services = await list_off_loop(to_compose_service(call.state, one) for one in chosen)

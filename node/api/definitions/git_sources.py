@@ -22,6 +22,7 @@ from node.model.secret_purposes import git_purpose
 from node.state.tables.catalog import MAX_TEXT
 from node.state.tables.git_sources import check_source, ssh_host
 from node.state.traffic.domains import name_to_ascii
+lazy from node.capabilities.git_deploys.ssh_keys import new_deploy_key
 
 _TEXTS = {
     "url": "url",
@@ -118,8 +119,6 @@ async def _with_credentials(call: Call, config: GitSourceConfig, password: str) 
         raise ApiError("InvalidOption", "an SSH URL takes no token: Corral makes a deploy key", field="password")
     if config.secret is not None:
         return config
-    from node.capabilities.git_deploys.ssh_keys import new_deploy_key
-
     private, public = new_deploy_key(call.rng)
     return replace(config, secret=await seal(private, purpose), deploy_key=public)
 

@@ -1,7 +1,6 @@
 """The API actions of a Kubernetes environment (project) that plan and start the recovery of its etcd."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -13,9 +12,14 @@ from node.commands import RecoverEtcd
 from node.model import ControlPlane, Environment, Host, RefusedError, control_plane_of
 from node.peers.rpc import fan_out
 from node.ports import OrchestratorError
-
-if TYPE_CHECKING:
-    from node.capabilities.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
+lazy from node.capabilities.orchestrators.kubernetes.recovery_plan import (
+    AskEtcd,
+    EtcdRecoveryPlan,
+    EtcdReport,
+    plan_etcd_recovery,
+    taken_at,
+)
+lazy from node.capabilities.orchestrators.kubernetes.snapshots import list_snapshots
 
 QUERY_TIMEOUT = 15.0
 """Seconds to wait for the hosts to report their etcd data and snapshots."""
@@ -29,10 +33,6 @@ def _plane_of(call: Call, row: Environment) -> ControlPlane:
 
 
 async def _plan(call: Call, row: Environment, data: Input) -> EtcdRecoveryPlan:
-    # Imported late: most clusters have no Kubernetes.
-    from node.capabilities.orchestrators.kubernetes.recovery_plan import AskEtcd, EtcdReport, plan_etcd_recovery
-    from node.capabilities.orchestrators.kubernetes.snapshots import list_snapshots
-
     plane, reports, snapshot_hosts = _plane_of(call, row), dict[int, EtcdReport](), dict[str, Host]()
     hosts = [each for each in call.state.hosts.values() if each.removed is None]
 
@@ -62,8 +62,6 @@ def _recover(call: Call, row: Environment, data: Input) -> Deferred:
 
 
 def _values(call: Call, plan: EtcdRecoveryPlan) -> Values:
-    from node.capabilities.orchestrators.kubernetes.recovery_plan import taken_at
-
     return {
         "hostId": plan.founder and format_id("host", plan.founder.id),
         "hostName": plan.founder and plan.founder.name,

@@ -10,6 +10,7 @@ from node.http.server.errors import ApiError
 from node.model import Environment, Host, Orchestration, RefusedError, State
 from node.ports import OrchestratorError
 from node.state.host_removal import is_only_control, why_needed
+lazy from node.model.kubernetes_release import release_of, wanted_release
 
 MAX_NAMED = 5
 """Most leftover objects that the error of `check_no_contents` names."""
@@ -47,8 +48,6 @@ def release_values(state: State, row: Environment) -> Values:
     if row.orchestration != "kubernetes":
         version, prefix = row.kubernetes_version or None, row.kubernetes_image_prefix or None
         return {"kubernetesVersion": version, "kubernetesImagePrefix": prefix}
-    from node.model.kubernetes_release import release_of, wanted_release
-
     wanted = wanted_release(row, release_of(state, row.id))
     return {"kubernetesVersion": wanted.version, "kubernetesImagePrefix": wanted.image_prefix}
 

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import msgspec
 
@@ -52,11 +52,20 @@ from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domain_edits import keep_manual_changes
 from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
 from node.state.units import launches_of
+lazy from node.compose.document import ComposeError
+lazy from node.compose.pinning import pick_common_host, pin_project, why_one_host
+lazy from node.compose.plan import (
+    STOPPED,
+    PlanEntry,
+    PlanError,
+    PlanOptions,
+    RunningService,
+    RunningStack,
+    plan_project,
+)
+lazy from node.compose.read import ComposeFile, ComposeInput, read_project
 
-if TYPE_CHECKING:
-    from node.compose.plan import PlanEntry, PlanError
-
-    _Plan = tuple[Project, list[PlanEntry], tuple[str, ...]]
+type _Plan = tuple[Project, list[PlanEntry], tuple[str, ...]]
 
 MAX_SERVICES = 200
 """Most services in a stack's compose files."""
@@ -67,10 +76,6 @@ _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scal
 
 
 def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
-    # Imported late: most daemons never read a file, and need not keep the reader in memory.
-    from node.compose.document import ComposeError
-    from node.compose.read import ComposeFile, ComposeInput, read_project
-
     if not (files.docker_compose or "").strip():
         detail = f"expected the text of {DOCKER_FILE} with the services: `node stack export` writes one for a stack"
         raise ApiError("MissingRequired", detail, field="dockerCompose")
@@ -95,8 +100,6 @@ def _read(name: str, files: StackFiles, rows: Sequence[Service]) -> Project:
 
 def _on_one_host(project: Project, state: State, environment_id: int, rows: Sequence[Service]) -> Project:
     """Pin a new stack that needs one host, as `compose up` does; a stack with services (`rows`) keeps its pin."""
-    from node.compose.pinning import pick_common_host, pin_project, why_one_host
-
     host = max((each.launch.labels.get(ON_LABEL, "") for each in rows), default="")
     if not rows and (why := why_one_host(project)):
         load = Counter(each.host_id for each in state.containers.values() if each.removed is None)
@@ -147,8 +150,6 @@ def _plan(
     is_release: bool = False,
 ) -> _Plan:
     """Return the project, the plan and the warnings of the files; it runs in a thread."""
-    from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
-
     state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
     if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
         project = replace(project, is_isolated=True)
@@ -185,8 +186,6 @@ def _plan(
 
 def _other_domains(state: State, environment_id: int, own: Collection[int]) -> set[DomainSource] | None:
     """Return `RunningStack.other_domains` for the stack whose services have the ids `own`."""
-    from node.compose.plan import STOPPED
-
     others = {
         key: row for key, row in state.services.items() if row.environment_id == environment_id and key not in own
     }

@@ -28,6 +28,8 @@ from node.state.service_kinds import runs_containers
 from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.domains import format_domain
 from node.state.units import launches_of
+lazy from node.compose.diff import compare
+lazy from node.compose.write import routing_keys
 
 DRY_RUN, IF_PLAN = "dryRun", "ifPlan"
 """The names of the query parameters that ask for a plan, and for a change only if its plan is unchanged."""
@@ -199,10 +201,6 @@ def _has_container_affinity(row: Service) -> bool:
 
 
 def _change(before: State, after: State, row: Service, objections: list[Objection]) -> tuple[str, list[Values]]:
-    # Imported late, as the reader is in node.api.definitions.stack_files.
-    from node.compose.diff import compare
-    from node.compose.write import routing_keys
-
     new = to_compose_service(after, row)
     if row.id not in before.services:
         image = row.launch.image if runs_containers(row) else None

@@ -23,14 +23,12 @@ from node.runtime.checkpoints import off_loop
 from node.state.rules.secret_references import parse_reference, reference_to
 from node.state.tables.secret_files import secrets_by_name
 from node.state.units import launches_of
+lazy from node.compose.document import ComposeError
+lazy from node.compose.questions import AnswerError, check_answers, read_questions
 
 
 def _check_answers(files: StackFiles, before: Mapping[str, str]) -> dict[str, bool]:
     """Return the variables that are passwords, each with whether it must not be empty; it runs in a thread."""
-    # Imported late, as the reader is in node.api.definitions.stack_files.
-    from node.compose.document import ComposeError
-    from node.compose.questions import AnswerError, check_answers, read_questions
-
     try:
         questions = read_questions(ComposeFiles(files.docker_compose or "", files.rancher_compose or ""))
         found = {each.variable: bool(each.generate) for each in questions if each.type == "password"}

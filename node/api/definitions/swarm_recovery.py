@@ -1,7 +1,6 @@
 """The API actions of a Swarm environment (project) that plan and start the recovery of its swarm."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -13,9 +12,9 @@ from node.commands import RecoverSwarm
 from node.model import Environment, Host, RefusedError
 from node.peers.rpc import fan_out
 from node.ports import OrchestratorError
-
-if TYPE_CHECKING:
-    from node.capabilities.orchestrators.swarm.recovery import SwarmRecovery
+lazy from node.capabilities.orchestrators.swarm.membership import hosts_of
+lazy from node.capabilities.orchestrators.swarm.model import AskSurvival, SurvivalReport
+lazy from node.capabilities.orchestrators.swarm.recovery import SwarmRecovery, plan_recovery
 
 QUERY_TIMEOUT = 35.0
 """Seconds to wait for the hosts to report what is left of the swarm on them."""
@@ -23,11 +22,6 @@ _STATES = frozenset({"active"})
 
 
 async def _plan(call: Call, row: Environment, data: Input) -> SwarmRecovery:
-    # Imported late: most clusters have no swarm.
-    from node.capabilities.orchestrators.swarm.membership import hosts_of
-    from node.capabilities.orchestrators.swarm.model import AskSurvival, SurvivalReport
-    from node.capabilities.orchestrators.swarm.recovery import plan_recovery
-
     hosts, reports = hosts_of(call.state, row.id), dict[int, SurvivalReport]()
 
     async def ask(host: Host) -> None:

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -13,9 +12,14 @@ from node.api.definitions.definition import Creation, Definition, Effect, Input,
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.http.server.errors import ApiError
 from node.ports import Unavailable
-
-if TYPE_CHECKING:
-    from node.capabilities.orchestrators.swarm.stack_messages import StackVerb, SwarmStack
+lazy from node.capabilities.orchestrators.swarm.stack_messages import (
+    NAME,
+    StackRequest,
+    StackResponse,
+    StackVerb,
+    SwarmStack,
+)
+lazy from node.ports import OrchestratorError
 
 _WHY = "Swarm runs these stacks: PUT deploys one again, DELETE removes it, and Docker's client does the rest"
 
@@ -29,10 +33,6 @@ async def _call_manager(
     call: Call, verb: StackVerb, name: str | None = None, data: Input | None = None
 ) -> Sequence[SwarmStack]:
     """Send a stack request to a manager.  All hosts pick the same one, which serializes the changes of a stack."""
-    # Imported late: most clusters have no Swarm.
-    from node.capabilities.orchestrators.swarm.stack_messages import NAME, StackRequest, StackResponse
-    from node.ports import OrchestratorError
-
     if not _uses_swarm(call):
         raise ApiError("Conflict", "compose projects need an environment with Swarm: /v1/projects/ID/composeprojects")
     if name is not None and not re.match(NAME, name):

@@ -18,6 +18,7 @@ from node.auth.access import Credentials, authenticate_caller
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Request, Response
 from node.model import host_of_node
+lazy from node.api.metrics.exposition import render_metrics  # Slow to load: use it only in a thread.
 
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
 """The content type of Prometheus' text format."""
@@ -108,9 +109,6 @@ class MetricsHandler:
 
 
 def _render(scrape: Scrape) -> bytes:
-    # Imported late, and in the thread: most hosts are never scraped.
-    from node.api.metrics.exposition import render_metrics
-
     return render_metrics(scrape)
 
 

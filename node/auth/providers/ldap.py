@@ -10,16 +10,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 from urllib.parse import urlsplit
 from uuid import UUID
 
 import msgspec
 
 from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser
-
-if TYPE_CHECKING:
-    from node.auth.providers.ldap_connection import LdapConnection, LdapEntry
+lazy from node.auth.providers.ldap_connection import LdapConnection, LdapEntry, connect
 
 MAX_SERVERS = 5
 MAX_GROUPS = 500
@@ -222,8 +220,6 @@ class _LdapProvider(ABC):
         return None
 
     def _connect(self) -> AbstractContextManager[LdapConnection]:
-        from node.auth.providers.ldap_connection import connect
-
         settings = self._settings
         return connect(
             settings.addresses(),

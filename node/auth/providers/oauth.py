@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import msgspec
 
 from node.auth.providers.provider import ProviderError, Redirect, Step
+lazy from node.http.client import FetchError, environment_proxy, fetch, tls_context  # Slow to load: only in threads.
 
 TIMEOUT = 10.0
 """Timeout of one HTTP request to the OAuth server, in seconds."""
@@ -90,9 +91,6 @@ class OAuthClient:
 
         `authorization` is the value of that header, if any. Raises ProviderError if no response arrives.
         """
-        # The event loop imports this module for its settings, so only this worker thread may load httpx.
-        from node.http.client import FetchError, environment_proxy, fetch, tls_context
-
         headers = {"Accept": "application/json"}
         headers |= {} if form is None else {"Content-Type": "application/x-www-form-urlencoded"}
         headers |= {"Authorization": authorization} if authorization else {}

@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import quote_plus
 
 import msgspec
+lazy import jwt
 
 from node.auth.providers.oauth import (
     MAX_NAME,
@@ -82,8 +83,6 @@ def verify_id_token(token: str, keys: Sequence[dict[str, Any]], settings: OidcSe
 
     Pass None as `nonce` for a token from a refresh, to skip that check.
     """
-    import jwt
-
     try:
         header = jwt.get_unverified_header(token)
         if (algorithm := header.get("alg")) not in ALGORITHMS:

@@ -38,6 +38,7 @@ from node.plan.internal_networks import admin_only_networks
 from node.ports import Offload, Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.errors import AuthenticityError
+lazy from node.capabilities.alerts.sending import check_destination, deliver
 
 MAX_POLL_INTERVAL = 15.0
 """Longest time between two evaluations of the problem list, in seconds. Alerts due together share a message."""
@@ -102,14 +103,11 @@ class AlertSender:
 
 
 def _deliver(*args: Any) -> None:
-    from node.capabilities.alerts.sending import deliver
-
+    """Call `deliver`.  Naming it loads the HTTP client, which must happen in the thread; likewise in `_check`."""
     deliver(*args)
 
 
 def _check(to: Destination, closed: list[str] | None) -> None:
-    from node.capabilities.alerts.sending import check_destination
-
     check_destination(to, closed)
 
 

@@ -6,7 +6,6 @@ A host without load balancers only watches the services for one to appear, and d
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import trio
 from msgspec.structs import replace
@@ -27,12 +26,15 @@ from node.plan.host.spec import BALANCER_HANDOVER, ipv6_ports, runs_haproxy
 from node.ports import EngineError, Offload, Replica, StreamingEngine
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
+lazy from node.capabilities.balancers.files import HaproxyFiles
+lazy from node.capabilities.balancers.haproxy import Haproxy, check_in_container
+lazy from node.capabilities.balancers.ipv6 import Ipv6Handover, has_ipv6
+lazy from node.capabilities.balancers.plan.layout import BalancerLayout, plan_layout
+lazy from node.capabilities.balancers.plan.targets import TargetFinder
 
-if TYPE_CHECKING:
-    from node.capabilities.balancers.haproxy import Haproxy
-    from node.capabilities.balancers.ipv6 import Ipv6Handover
-    from node.capabilities.balancers.plan.layout import BalancerLayout
-    from node.capabilities.balancers.plan.targets import TargetFinder
+# A dataclass evaluates its annotations, which would load a lazy import; an alias defers that.
+type _Haproxy = Haproxy
+type _Ipv6Handover = Ipv6Handover
 
 DEBOUNCE_DELAY = 0.01
 """Seconds that `Balancers.run` waits after a wakeup, so that a burst of changes causes a single pass."""
@@ -46,10 +48,10 @@ POLL_INTERVAL = 0.25
 @dataclass(slots=True, eq=False)
 class _OwnBalancer:
     row: Container
-    haproxy: Haproxy
+    haproxy: _Haproxy
     wakeup: Wakeup = field(default_factory=Wakeup)
     task: trio.CancelScope | None = None
-    handover: Ipv6Handover | None = None
+    handover: _Ipv6Handover | None = None
     ipv6_problem: str | None = None
     verdict: ConfigVerdict | None = None
 
@@ -205,9 +207,6 @@ class Balancers:
         return {row.uuid: row for row in rows if runs_haproxy(row, state)}
 
     def _own_of(self, row: Container, root: Path) -> _OwnBalancer:
-        from node.capabilities.balancers.files import HaproxyFiles
-        from node.capabilities.balancers.haproxy import Haproxy, check_in_container
-
         if (own := self._own.get(row.uuid)) is None:
             files = HaproxyFiles(BalancerFolder.of(root, row.uuid), self.seal_private)
             haproxy = Haproxy(files, lambda: check_in_container(self.engine, new.row.seen.external_id), self.offload)
@@ -217,8 +216,6 @@ class Balancers:
         return own
 
     def _open_handover(self, own: _OwnBalancer) -> None:
-        from node.capabilities.balancers.ipv6 import Ipv6Handover, has_ipv6
-
         if own.handover is None and (ports := [each.public for each in ipv6_ports(own.row, self.replica.state)]):
             try:
                 path = own.haproxy.files.folder.config / BALANCER_HANDOVER.name
@@ -254,10 +251,6 @@ class Balancers:
         return wait
 
     async def _plan(self, row: Container) -> tuple[BalancerLayout, TargetFinder]:
-        from node.capabilities.balancers.ipv6 import has_ipv6
-        from node.capabilities.balancers.plan.layout import BalancerLayout, plan_layout
-        from node.capabilities.balancers.plan.targets import TargetFinder
-
         state, lost, finder = self.replica.state, self.lost(), self._finder
         if finder is None or finder.state is not state or finder.lost != lost:
             finder = self._finder = TargetFinder(state, row.environment_id, lost)

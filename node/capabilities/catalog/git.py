@@ -25,6 +25,9 @@ import msgspec
 
 from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
 from node.http.ssrf import is_cloud_metadata, is_internal, resolve_checked
+lazy from node.capabilities.catalog.archive import write_archive
+lazy from node.capabilities.catalog.templates.reading import is_wanted
+lazy from node.peers.file_transfer import file_digest
 
 USER = 65533
 """The uid that git runs as. It belongs to no account, so no other process can read git's environment."""
@@ -209,10 +212,6 @@ def fetch(job: FetchJob, git: Git) -> FetchResult:
     """
     if git.find_head() == job.known:
         return FetchResult()
-    # Most runs end above, and need not load the readers.
-    from node.capabilities.catalog.archive import write_archive
-    from node.peers.file_transfer import file_digest
-
     commit, path = git.fetch_head(), Path(job.path)
     templates = write_archive(path, commit, _read_files(job, git, commit))
     return FetchResult(commit=commit, digest=file_digest(path), size=path.stat().st_size, templates=templates)
@@ -255,8 +254,6 @@ def _open_to_members(scheme: str, addresses: list[str], closed_networks: list[st
 
 def _read_files(job: FetchJob, git: Git, commit: str) -> dict[str, bytes]:
     """Return the regular files that matter; links and submodules are left out."""
-    from node.capabilities.catalog.templates.reading import is_wanted
-
     limits, wanted = job.limits, list[tuple[str, str, int]]()
     listed = git.run("ls-tree", "-r", "-l", "-z", commit, most_bytes=limits.files * LISTED_BYTES)
     if listed.count(b"\0") > limits.files:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from math import inf
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
 
 import msgspec
 import trio
@@ -32,9 +31,11 @@ from node.state.tables.catalog import BUILTIN, MAX_TEXT, check_new_name, check_r
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind
+lazy from node.capabilities.catalog.archive import open_archive, open_library
+lazy from node.capabilities.catalog.templates.template import OpenCatalog
 
-if TYPE_CHECKING:
-    from node.capabilities.catalog.templates.template import OpenCatalog
+# A dataclass evaluates its annotations, which would load a lazy import; an alias defers that.
+type _OpenCatalog = OpenCatalog
 
 REFRESH_INTERVAL = 300.0
 RETRY_INTERVAL = 30.0
@@ -87,7 +88,7 @@ class Catalogs:
     interval: float = REFRESH_INTERVAL
     """Seconds between two refreshes of a source."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
-    _opened: dict[str, tuple[Path | None, OpenCatalog]] = field(default_factory=dict)
+    _opened: dict[str, tuple[Path | None, _OpenCatalog]] = field(default_factory=dict)
     _checked_at: dict[int, float] = field(default_factory=dict)
     _copying: trio.Lock = field(default_factory=trio.Lock)
     _fetching: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(FETCHES_AT_ONCE))
@@ -131,8 +132,6 @@ class Catalogs:
         If that fails, the newest copy on this host is used. Raises Unavailable if there is none, and RefusedError for
         an unknown source.
         """
-        from node.capabilities.catalog.archive import open_archive, open_library
-
         if source_name == BUILTIN:
             if BUILTIN not in self._opened:
                 self._opened[BUILTIN] = None, await self.store.offload(open_library)

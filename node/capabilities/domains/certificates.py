@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import datetime
 from functools import lru_cache
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 from cryptography import x509
@@ -28,9 +28,7 @@ from cryptography.x509.oid import (
     PublicKeyAlgorithmOID as KeyType,
     SignatureAlgorithmOID as Signed,
 )
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
+lazy from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 MAX_CHAIN = 10
 """Maximum number of certificates in one PEM text."""

@@ -8,6 +8,7 @@ import platform
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
+lazy import zipfile
 
 import msgspec
 import trio
@@ -20,6 +21,7 @@ from node.peers.rpc import EMPTY, Rpc, msgpack_codec
 from node.ports import Offload
 from node.runtime.logs import RECENT
 from protocol.messages import Kind
+lazy from node.capabilities.monitoring.redaction import known_words, redact, redact_finding, redact_line, redact_state
 
 MAX_FILE_BYTES = 512 * 1024
 """Size limit of each file that a host contributes."""
@@ -123,8 +125,6 @@ class DebugBundles:
             followers = consensus.followers()
 
             def render() -> HostFiles:
-                from node.capabilities.monitoring.redaction import known_words, redact, redact_line
-
                 known = known_words(state)
                 log = "".join(redact_line(each, known) for each in lines).encode(errors="replace")
                 group = redact(raft) | {"followers": redact(followers, is_kept=True)}
@@ -141,10 +141,6 @@ class DebugBundles:
 
 
 def _pack(summary: object, findings: list[dict[str, Any]], state: State, files: Mapping[int, HostFiles]) -> bytes:
-    import zipfile
-
-    from node.capabilities.monitoring.redaction import redact_finding, redact_state
-
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("bundle.json", _json(summary))

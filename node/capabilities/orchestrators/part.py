@@ -34,6 +34,7 @@ from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
 from protocol.ids import NodeId
 from protocol.messages import Kind
+lazy from node.capabilities.orchestrators.kubernetes.snapshots import handle_snapshot_request
 
 STEP_INTERVALS = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
 """Most seconds between two steps (reconciliation passes), by the `phase` that the previous step reported."""
@@ -191,8 +192,6 @@ class Orchestrator:
         if payload == CONTENTS:
             return msgspec.json.encode((await self._running().contents())[:MAX_CONTENTS])
         if payload.startswith(SNAPSHOT_REQUEST_PREFIX):
-            from node.capabilities.orchestrators.kubernetes.snapshots import handle_snapshot_request
-
             return cast(bytes, await self.offload(handle_snapshot_request, self.folder, payload))
         return await self._running().answer(caller.host(self.consensus.state), payload)
 

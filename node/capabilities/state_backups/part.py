@@ -55,6 +55,7 @@ from node.runtime.wakeup import Wakeup
 from node.state.codec import encode_state
 from node.store.files import write_private
 from protocol.messages import Kind
+lazy from node.capabilities.orchestrators.kubernetes.snapshots import gather_snapshots
 
 REPLY_TIMEOUT = 3.0
 GATHER_TIMEOUT = 20.0
@@ -134,8 +135,6 @@ class StateBackups:
     async def _snapshots(self, state: State) -> tuple[dict[str, tuple[str, bytes]], tuple[str, ...]]:
         if not state.control_planes:
             return {}, ()
-        from node.capabilities.orchestrators.kubernetes.snapshots import gather_snapshots
-
         return await gather_snapshots(state, self.ask_keeper)
 
     async def _gather(self, wanted: Sequence[HeldKey], public: bytes, keys: dict[str, bytes]) -> None:

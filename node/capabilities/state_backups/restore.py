@@ -32,6 +32,7 @@ from protocol.ids import NodeId
 from protocol.pki import certificate_from_der, certificate_to_der, key_from_pem, key_to_pem, new_ca, new_key, utc
 from protocol.raft.vocabulary import Snapshot
 from protocol.seal import public_of
+lazy from node.capabilities.orchestrators.kubernetes.snapshots import write_restored
 
 MAX_SEEDS = 64
 """Most addresses of retained hosts that the new host stores for its first contact."""
@@ -72,8 +73,6 @@ class RestoredCluster:
         LogStore.create(folder.log_file).close()
         write_first_log(folder.log_file, self.snapshot)
         if self.etcd:
-            from node.capabilities.orchestrators.kubernetes.snapshots import write_restored
-
             write_restored(folder.path, self.etcd)
         folder.save(self.identity)
 

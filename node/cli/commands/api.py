@@ -4,17 +4,14 @@ import json
 import re
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+lazy import httpx
 
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
-
-if TYPE_CHECKING:
-    import httpx
 
 _SECRET = frozenset({"authorization", "cookie", "set-cookie"})
 _TOKEN = re.compile(r"((?:[?&]token=|/scripts/)(?!transform\b))[^&/?#]+")

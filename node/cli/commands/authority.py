@@ -19,6 +19,8 @@ from node.cli.options import connection_options, output_options
 from node.cli.output import clean
 from node.cli.reach import parse_url
 from node.cli.session import CLUSTER, ApiSession, pass_session
+lazy from node.cli.client import fetch_join_info
+lazy from node.cli.trust import have_same_subjects, read_authority
 
 Json = dict[str, Any]
 
@@ -78,8 +80,6 @@ def follow_ca(session: ApiSession, cluster: Json) -> None:
     used = session.saved_context
     if used is None or used.ca is None or used.ca != target.authority or authority["certificate"] in used.ca:
         return
-    from node.cli.trust import have_same_subjects
-
     if have_same_subjects(used.ca, authority["certificate"]):  # Else the host shows the operator's own certificate.
         changed = session.saved.put(replace(used, ca=authority["certificate"]))
         contexts.save(contexts.config_file(session.variables), changed)
@@ -139,9 +139,6 @@ def rejoin(session: ApiSession, member: str | None, digest: str | None, yes: boo
 
 def _fetch_verified(url: str, digest: str) -> str:
     """Return a member's `GET /v1/join` with nothing in its CA but the certificate that has this digest."""
-    from node.cli.client import fetch_join_info
-    from node.cli.trust import read_authority
-
     try:
         info = json.loads(fetch_join_info(parse_url(url).base))
         return json.dumps({**info, "ca": read_authority(digest, lambda: str(info["ca"]))})

@@ -27,6 +27,9 @@ from node.cli.options import all_options, connection_options, list_options, outp
 from node.cli.output import Column, clean
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import ApiSession, Json, pass_session
+lazy from node.cli.catalog.asking import complete_answers, given_answers, questions_in
+lazy from node.cli.catalog.launching import TemplateLaunch, deploy_template, deploy_to_swarm
+lazy from node.compose.project import stack_name
 
 TEMPLATES = "/v1-catalog/templates"
 SOURCES = "/v1/catalogsources"
@@ -221,8 +224,6 @@ def _read_version(session: ApiSession, versions: Sequence[Json], text: str, stac
 
 def _find_version(session: ApiSession, text: str, stack: str | None = None) -> tuple[Json, str]:
     """Return the version that is named, or the default one, and the name for its stack."""
-    from node.compose.project import stack_name
-
     row, version = _find_template(session, text)
     if row["problem"]:
         raise CliError(f"template {row['path']} cannot be used", row["problem"], "tell the authors of its source")
@@ -301,9 +302,6 @@ def install(session: ApiSession, /, template: str, name: str | None, yes: bool, 
     Without a terminal the defaults are taken, and a template with privileges on hosts needs --yes. In an environment
     with Swarm the template becomes a Swarm stack, which always counts as privileged.
     """
-    from node.cli.catalog.asking import complete_answers, given_answers, questions_in
-    from node.cli.catalog.launching import TemplateLaunch, deploy_template, deploy_to_swarm
-
     version, name = _find_version(session, template, name and check_name(name, "stack"))
     if session.list("stack", name=name):
         try_ = f"choose another name with --name, or see `node catalog upgrade {name} --dry-run`"
@@ -364,9 +362,6 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
     Only new questions are asked; the other answers stay, unless options change them.  The upgrade is a release,
     which the cluster rolls back if it fails.
     """
-    from node.cli.catalog.asking import complete_answers, given_answers, questions_in
-    from node.cli.catalog.launching import TemplateLaunch, deploy_template
-
     yes, dry_run, trusts = given.pop("yes"), given.pop("dry_run"), given.pop("trusts")
     changes = bool(wanted or dry_run or any(given.values()))
     if (rollback and (finish or changes)) or (finish and not session.settings.wait):

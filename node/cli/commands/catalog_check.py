@@ -6,16 +6,15 @@ import time
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliCommand
 from node.cli.output import clean
-
-if TYPE_CHECKING:
-    from node.capabilities.catalog.templates.checking import VersionCheck
+lazy from node.capabilities.catalog.templates.checking import VersionCheck, check_version
+lazy from node.capabilities.catalog.templates.reading import FORMATS, is_wanted, read_catalog
+lazy from node.compose.document import MAX_FILE_BYTES
 
 
 @click.command(
@@ -47,10 +46,6 @@ def check(folder: Path, shows_warnings: bool, as_json: bool) -> None:
 
 
 def _checks(folder: Path) -> Iterator[VersionCheck]:
-    # Imported late: the other commands of the group need no reader.
-    from node.capabilities.catalog.templates.checking import VersionCheck, check_version
-    from node.capabilities.catalog.templates.reading import read_catalog
-
     files = _read_files(folder.resolve())
     for template in read_catalog(files):
         if template.problem:
@@ -61,9 +56,6 @@ def _checks(folder: Path) -> Iterator[VersionCheck]:
 
 def _read_files(folder: Path) -> dict[str, bytes]:
     """Return the files that matter, by the paths that they have, or would have, in a repository."""
-    from node.capabilities.catalog.templates.reading import FORMATS, is_wanted
-    from node.compose.document import MAX_FILE_BYTES
-
     start, root, more = folder, "", []
     if (folder / "template.toml").exists():
         start, root = folder.parent, "blueprints/"

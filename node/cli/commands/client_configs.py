@@ -21,6 +21,8 @@ from node.cli.orchestration import require_orchestrator
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 from node.config import client_context_name
+lazy from node.compose.syntax import parse_plain_yaml, render_yaml
+lazy from node.store.files import write_private
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -55,8 +57,6 @@ def _show_installed(session: ApiSession, made: Json, name: str, text: str) -> No
 
 
 def _parse_kubeconfig(content: bytes, name: str) -> Json:
-    from node.compose.syntax import parse_plain_yaml
-
     try:
         config = {**(parse_plain_yaml(content) or {})}
         return config | {key: [{"name": each["name"], **each} for each in config.get(key) or ()] for key in _LISTS}
@@ -73,9 +73,6 @@ def _parse_kubeconfig(content: bytes, name: str) -> Json:
 @pass_session
 def kubeconfig(session: ApiSession, install: bool, name: str | None, replace: bool) -> None:
     """Print or install a kubeconfig for kubectl and helm.  It has a new key with your role."""
-    from node.compose.syntax import render_yaml
-    from node.store.files import write_private
-
     name = _context_name(session, "kubernetes", name)
     named = [each for each in session.variables.get("KUBECONFIG", "").split(os.pathsep) if each]
     path = Path(named[0] if named else Path(session.variables.get("HOME") or Path.home()) / ".kube/config").resolve()

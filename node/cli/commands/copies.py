@@ -12,7 +12,7 @@ import sys
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -25,9 +25,7 @@ from node.cli.names import NamedRow
 from node.cli.options import connection_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
-
-if TYPE_CHECKING:
-    from node.cli.sockets import ClientSocket
+lazy from node.cli.sockets import ClientSocket, SocketEnded, connect_with
 
 CHUNK_BYTES = 32 * 1024
 IS_FOLDER = 1 << 31
@@ -49,8 +47,6 @@ def command(session: ApiSession, source: str, destination: str) -> None:
     If DESTINATION is a folder, SOURCE is copied into it; FOLDER/. copies only the contents.  With - a tar archive is
     read from standard input, or written to standard output.  Write a local name with a colon as ./a:b.
     """
-    from node.cli.sockets import SocketEnded
-
     (from_container, source), (to_container, destination) = _split(source), _split(destination)
     if bool(from_container) == bool(to_container) or not source or not destination:
         raise click.UsageError("give one local path and one CONTAINER:PATH")
@@ -127,8 +123,6 @@ def _stat(session: ApiSession, found: NamedRow, path: str) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def _open(session: ApiSession, found: NamedRow, path: str, mode: str) -> Iterator[_SocketFile]:
-    from node.cli.sockets import connect_with
-
     access = session.act("container", found.id, "copy", {"path": path, "mode": mode})
     with contextlib.closing(connect_with(session.target, access, "&control=true")) as socket:
         yield _SocketFile(socket)

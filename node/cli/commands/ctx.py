@@ -15,6 +15,7 @@ from node.cli.options import connection_options, list_options
 from node.cli.output import Column
 from node.cli.reach import parse_url
 from node.cli.session import ApiSession, pass_session
+lazy from node.cli.client import find_authority
 
 _LOCAL = "the node of this host"
 
@@ -119,8 +120,6 @@ def warn_of_variables() -> None:
 def _authority(base: str, named: str) -> str:
     if not base.startswith("https:"):
         raise click.UsageError(f"--ca is for https, and the URL is {base}")
-    from node.cli.client import find_authority
-
     return find_authority(base, named)
 
 

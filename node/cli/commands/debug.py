@@ -5,6 +5,7 @@ import json
 import os
 import time
 from pathlib import Path
+lazy import zipfile
 
 import click
 
@@ -14,6 +15,7 @@ from node.cli.options import connection_options, output_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, pass_session
 from node.sizes import render_size
+lazy from node.cli.client import failure_of
 
 TIMEOUT = 300.0
 
@@ -33,10 +35,6 @@ def bundle(session: ApiSession, file: Path | None) -> None:
 
     The archive contains names, addresses and image names, but no secrets, environment variables, commands or labels.
     """
-    import zipfile
-
-    from node.cli.client import failure_of
-
     path = file or Path(time.strftime("corral-debug-%Y%m%d-%H%M%S.zip"))
     if os.path.lexists(path):
         raise CliError(f"{path} exists", "it is never overwritten", "choose another name")

@@ -15,7 +15,6 @@ import tempfile
 import threading
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -27,9 +26,7 @@ from node.cli.names import UNREACHABLE_STATES
 from node.cli.options import connection_options
 from node.cli.platforms import require_unix
 from node.cli.session import ApiSession, pass_session
-
-if TYPE_CHECKING:
-    from node.cli.sockets import ClientSocket
+lazy from node.cli.sockets import ClientSocket, SocketEnded, connect_with
 
 CHUNK_BYTES = 16 * 1024
 MAX_CONNECTIONS = 64
@@ -107,8 +104,6 @@ def _listening(session: ApiSession, path: str) -> Iterator[Path]:
 
 
 def _accept(session: ApiSession, path: str, listener: socket.socket) -> None:
-    from node.cli.sockets import connect_with
-
     slots = threading.Semaphore(MAX_CONNECTIONS)
     with contextlib.suppress(OSError):  # The listener was closed.
         while True:
@@ -125,8 +120,6 @@ def _accept(session: ApiSession, path: str, listener: socket.socket) -> None:
 
 
 def _serve(connection: socket.socket, websocket: ClientSocket, slots: threading.Semaphore) -> None:
-    from node.cli.sockets import SocketEnded
-
     try:
         relay_bytes(connection, websocket)
     except SocketEnded, OSError:

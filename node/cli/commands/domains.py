@@ -14,6 +14,8 @@ from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, clean, message_of
 from node.cli.passwords import read_password
 from node.cli.session import ApiSession, pass_session
+lazy from node.state.service_kinds import NO_LAUNCH
+lazy from node.state.traffic.domains import lifted_restrictions, parse_domain, with_options
 
 Json = dict[str, Any]
 DOMAIN = "NAME[:PORT][/PATH]"
@@ -252,9 +254,6 @@ def _is_guarded(row: Json) -> bool:
 
 def _lifted_without(rows: Sequence[Json], places: Collection[str]) -> str:
     """Name the restrictions that requests no longer meet once the domains at `places` are removed from `rows`."""
-    from node.state.service_kinds import NO_LAUNCH  # Imported late, since --help must not load the state.
-    from node.state.traffic.domains import lifted_restrictions, parse_domain, with_options
-
     options = {_domain_key(row["url"]).lower(): row.get("options") for row in rows}
     before = with_options(map(parse_domain, options), options)
     after = tuple(each for each in before if each.name + each.path not in map(str.lower, places))

@@ -5,7 +5,7 @@ import json
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -15,9 +15,7 @@ from node.cli.names import NameNotFound
 from node.cli.options import connection_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
-
-if TYPE_CHECKING:
-    from node.cli.sockets import ClientSocket
+lazy from node.cli.sockets import ClientSocket, SocketEnded, SocketRefused, connect
 
 Json = dict[str, Any]
 
@@ -71,8 +69,6 @@ def find_type(session: ApiSession, text: str) -> str:
 
 def _events(session: ApiSession, path: str) -> Iterator[Json]:
     """Yield the changes, and reconnect if necessary; CliError if that fails."""
-    from node.cli.sockets import SocketEnded, connect
-
     socket = connect(session.target, path)
     while True:
         try:
@@ -92,8 +88,6 @@ def _events(session: ApiSession, path: str) -> Iterator[Json]:
 
 def _connect_again(session: ApiSession, path: str) -> ClientSocket:
     """Wait for a node that restarts; stop if it refuses the connection."""
-    from node.cli.sockets import SocketRefused, connect
-
     give_up_at = time.monotonic() + RECONNECT_TIMEOUT
     while True:
         time.sleep(RETRY_AFTER)

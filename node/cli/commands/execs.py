@@ -12,7 +12,8 @@ import shlex
 import signal
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+lazy import termios
+lazy import tty
 
 import click
 
@@ -25,9 +26,7 @@ from node.cli.names import NamedRow
 from node.cli.options import connection_options
 from node.cli.platforms import require_unix
 from node.cli.session import ApiSession, pass_session
-
-if TYPE_CHECKING:
-    from node.cli.sockets import ClientSocket
+lazy from node.cli.sockets import ClientSocket, SocketEnded, connect_with
 
 INPUT_BYTES = 16 * 1024
 """Most bytes of standard input that are sent in one websocket message."""
@@ -63,8 +62,6 @@ def run_in_container(
 
     `fields` are further input of the action `execute`; empty ones are left out.
     """
-    from node.cli.sockets import SocketEnded, connect_with
-
     name = found.names[0]
     check_role(session, "container", found, "execute")
     require_action(found, "execute", f"nothing can run in {name}")
@@ -165,9 +162,6 @@ def _raw(*, is_wanted: bool) -> Iterator[None]:
     if not is_wanted:
         yield
         return
-    import termios
-    import tty
-
     before = termios.tcgetattr(sys.stdin)
     try:
         tty.setraw(sys.stdin, termios.TCSADRAIN)  # The default would drop what was typed ahead.

@@ -18,6 +18,7 @@ from node.cli.names import NamedRow
 from node.cli.options import connection_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
+lazy from node.cli.sockets import SocketEnded, connect_with
 
 MAX_CONNECTIONS = 256
 _PORTS = re.compile(r"(?:([0-9]{0,5}):)?([0-9]{1,5})")
@@ -83,8 +84,6 @@ def _find(session: ApiSession, target: str) -> NamedRow:
 
 
 def _accept(session: ApiSession, target: str, connection: socket.socket, port: int, slots: threading.Semaphore) -> None:
-    from node.cli.sockets import SocketEnded, connect_with
-
     def serve() -> None:
         try:
             with connection, contextlib.closing(websocket), contextlib.suppress(OSError):

@@ -8,9 +8,10 @@ import os
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy import trio
 
 from node.cli.commands.start import start_member
 from node.cli.contained import advise_member
@@ -40,10 +41,15 @@ from node.cli.reach import parse_url
 from node.cli.welcome import render_joined
 from node.config import API_PORT, PEER_PORT, api_url
 from node.installation.container import IS_IMAGE, read_membership
-
-if TYPE_CHECKING:
-    from node.cli.joining.join import JoinResult
-    from node.store.identity import Identity
+lazy from dns.control import LISTEN
+lazy from node.cli.client import fetch_join_info
+lazy from node.cli.joining.join import JoinRefusedError, JoinResult, JoinSettings, join_cluster
+lazy from node.network.addresses import AdvertiseAddress
+lazy from node.runtime.error_groups import first_error
+lazy from node.store.identity import DataFolder, Identity
+lazy from protocol.errors import ProtocolError
+lazy from protocol.pki import ca_digest, certificate_from_pem
+lazy from protocol.tokens import parse_token
 
 USUAL_NETWORK = "10.42.0.0/16"
 """The default overlay network, whose addresses are skipped when this host's own address is chosen.
@@ -91,11 +97,6 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
 
 def _is_token_of(identity: Identity, text: str, settings: DaemonSettings) -> bool:
     """Whether a token was made for this host's cluster and environment, however long ago."""
-    from node.store.identity import DataFolder
-    from protocol.errors import ProtocolError
-    from protocol.pki import ca_digest, certificate_from_pem
-    from protocol.tokens import parse_token
-
     try:
         token = parse_token(text)
     except ProtocolError:
@@ -142,13 +143,6 @@ def read_token(token: str | None, token_file: Path | None) -> str:
 
 def _join(settings: DaemonSettings, host: HostFlags, base: str, token: str) -> JoinResult:
     """Join the cluster and return this host's new identity."""
-    import trio
-
-    from node.cli.joining.join import JoinRefusedError
-    from node.network.addresses import AdvertiseAddress
-    from protocol.errors import ProtocolError
-    from protocol.tokens import parse_token
-
     try:
         parse_token(token)
     except ProtocolError as error:
@@ -172,10 +166,6 @@ def _refusal(error: Any) -> CliError:
 
 def _pick_error(group: BaseExceptionGroup[BaseException], settings: DaemonSettings) -> BaseException:
     """Return the most useful error of a group."""
-    from node.cli.joining.join import JoinRefusedError
-    from node.runtime.error_groups import first_error
-    from protocol.errors import ProtocolError
-
     if group.subgroup(KeyboardInterrupt) is not None:
         return _interrupted(settings)
     leaf = first_error(group)
@@ -206,12 +196,6 @@ async def _run_join(
     address: str,
     mtu: int,
 ) -> JoinResult:
-    import trio
-
-    from dns.control import LISTEN
-    from node.cli.client import fetch_join_info
-    from node.cli.joining.join import JoinSettings, join_cluster
-
     async def fetch(url: str) -> bytes:
         return await trio.to_thread.run_sync(fetch_join_info, url, abandon_on_cancel=True)
 

@@ -16,6 +16,8 @@ from node.cli.orchestration import HAND_OVER_SECONDS, can_hand_over, hand_over
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 from node.config import DATA_DIR, Folders
 from node.installation.container import LEFT, read_membership
+lazy from node.cli.client import ApiFailure
+lazy from node.cli.leaving import leave_stopped
 
 LEAVE_TIMEOUT = 180.0
 EXIT_TIMEOUT = 30.0
@@ -54,8 +56,6 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
     api_socket = Path(session.target.socket).absolute()
     if data_dir is None and api_socket != Folders().api_socket:
         raise CliError("which data folder is to be deleted?", f"{api_socket} is not the usual socket", "add --data-dir")
-    from node.cli.leaving import leave_stopped
-
     leave_stopped(session, Folders((data_dir or DATA_DIR).absolute(), api_socket.parent), engine, yes=yes)
 
 
@@ -74,8 +74,6 @@ def is_daemon_stopped(path: str) -> bool:
 
 
 def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bool, yes: bool) -> None:
-    from node.cli.client import ApiFailure
-
     session.client.warns_if_stale = False  # Others elect a leader while this host leaves.
     cluster = session.client.get(CLUSTER)
     own = own_member(cluster)

@@ -26,6 +26,8 @@ from node.cli.passwords import post_with_second_factor, read_login, read_passwor
 from node.cli.reach import Target, parse_url
 from node.cli.session import ApiSession, pass_session
 from node.cli.settings import Settings
+lazy from node.cli.client import ApiFailure, Client, fetch_authority, find_authority
+lazy from node.cli.trust import UnknownAuthority, digest_of, read_authority
 
 BROWSER_PROVIDERS = ("githubconfig", "oidcconfig")
 """The API's names of the login providers for which the login is done in a browser by default."""
@@ -114,8 +116,6 @@ def _is_this_machine(host: str) -> bool:
 
 def _with_authority(session: ApiSession, context: Context) -> Context:
     """Return a context with the CA that the user trusts for its URL."""
-    from node.cli.client import find_authority
-
     if named := session.settings.authority or session.variables.get("CORRAL_CA"):
         return replace(context, ca=find_authority(context.url, named))
     # As in ssh, a CA that has changed is an error, and not a second question.
@@ -124,9 +124,6 @@ def _with_authority(session: ApiSession, context: Context) -> Context:
 
 def _trust_on_first_use(base: str) -> str | None:
     """Return the cluster's CA once the user has confirmed its fingerprint; None if this machine trusts it already."""
-    from node.cli.client import Client, fetch_authority
-    from node.cli.trust import UnknownAuthority, digest_of, read_authority
-
     with suppress(UnknownAuthority), closing(Client(Target(base))) as client:
         client.get("/v1/token")
         return None
@@ -154,8 +151,6 @@ def _obtain_token(session: ApiSession, login: str | None, *, password_stdin: boo
 
 
 def _log_in(session: ApiSession, login: str, password: str) -> dict[str, Any]:
-    from node.cli.client import ApiFailure
-
     try:
         return post_with_second_factor(session.client, "/v1/token", {"code": f"{login}:{password}"})
     except ApiFailure as failure:
@@ -165,8 +160,6 @@ def _log_in(session: ApiSession, login: str, password: str) -> dict[str, Any]:
 
 
 def _wait_for_approval(session: ApiSession) -> dict[str, Any]:
-    from node.cli.client import ApiFailure
-
     secret = secrets.token_hex(32)
     request = approvals.request_of(secret)
     click.echo("Open this address in a browser, on any machine:", err=True)

@@ -12,6 +12,7 @@ from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
+lazy from node.cli.client import ApiFailure
 
 
 @click.command("logout", cls=CliCommand, examples=("node logout", "node logout --context lab"))
@@ -19,8 +20,6 @@ from node.cli.session import ApiSession, pass_session
 @pass_session
 def command(session: ApiSession) -> None:
     """End the session of the chosen context on every node, and delete it here."""
-    from node.cli.client import ApiFailure
-
     context = session.context
     if context.session is None:
         click.echo(f"you are not logged in to {context.name}")

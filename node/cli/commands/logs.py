@@ -21,6 +21,8 @@ from node.cli.lazy import CliCommand
 from node.cli.options import connection_options
 from node.cli.output import parse_span
 from node.cli.session import ApiSession, is_coloured, pass_session
+lazy from node.cli.client import ApiFailure
+lazy from node.cli.sockets import SocketEnded, SocketRefused, connect_with
 
 Json = dict[str, Any]
 
@@ -91,9 +93,6 @@ def print_logs(session: ApiSession, named: Selection, body: Json, *, prefixed: b
 
 def _frames(session: ApiSession, body: Json) -> Iterator[Json]:
     """Yield whole lines and events.  Connect again if the logs are followed, or the last connection brought lines."""
-    from node.cli.client import ApiFailure
-    from node.cli.sockets import SocketEnded, SocketRefused
-
     after: dict[str, str] = {}
     is_reconnecting = False
     while True:
@@ -122,8 +121,6 @@ def _frames(session: ApiSession, body: Json) -> Iterator[Json]:
 
 def _read(session: ApiSession, body: Json) -> Iterator[Json]:
     """Yield the frames of one connection, with the pieces of long lines joined; raise SocketEnded at its end."""
-    from node.cli.sockets import connect_with
-
     partial_lines: dict[tuple[str, str], str] = {}
     access = session.client.post(f"{session.scope}/?action=logs", body)
     with closing(connect_with(session.target, access)) as socket:

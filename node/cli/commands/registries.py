@@ -12,6 +12,7 @@ from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.passwords import read_password
 from node.cli.session import ApiSession, pass_session
+lazy from node.model.images import is_registry, read_registry
 
 Json = dict[str, Any]
 NO_EMAIL = "none"
@@ -25,8 +26,6 @@ def command() -> None:
 
 def _read_host(text: str) -> str:
     """Return the registry's address as the cluster knows it."""
-    from node.model.images import is_registry, read_registry
-
     try:
         address = read_registry(text)
     except ValueError as error:

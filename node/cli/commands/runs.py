@@ -26,6 +26,7 @@ from node.cli.names import REMOVAL_STATES, NamedRow
 from node.cli.options import connection_options, timeout_option
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession, pass_session
+lazy from node.cli.sockets import SocketEnded, connect_with
 
 Json = dict[str, Any]
 
@@ -161,8 +162,6 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
 
 
 def _attach(session: ApiSession, made: Json) -> int:
-    from node.cli.sockets import SocketEnded, connect_with
-
     if "attach" not in _wait(session, made, lambda row: row["externalId"])["actions"]:
         raise CliError(f"cannot attach to {made['name']}", None, "use -d and `node logs`")
     access = session.act("container", made["id"], "attach")

@@ -31,6 +31,9 @@ from node.cli.targets import (
     selector_options,
 )
 from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome_verb, wait_for
+lazy from node.cli.client import ApiFailure
+lazy from node.model import LaunchConfig, ServiceConfig
+lazy from node.state.rules.single_writer import shared_volume_warning
 
 Json = dict[str, Any]
 STOPPED_STATES = frozenset({"inactive", "deactivating", "updating-inactive", "removing"})
@@ -139,8 +142,6 @@ def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, ma
     `kind` is the resource type: `service`, or `lb` for a load balancer. With `may_create` a missing stack is created
     first, and removed again if the API rejects the service.
     """
-    from node.cli.client import ApiFailure
-
     if not may_create or any(row["name"] == name for row in session.list("stack")):
         return session.client.post(session.path(kind), body | {"environmentId": _stack_id(session, name)})
     stack = session.client.post(session.path("stack"), {"name": check_name(name, "stack")})["id"]
@@ -246,10 +247,6 @@ def create(
 def _warn_of_shared_volume(session: ApiSession, stack: str, body: Json) -> None:
     if body["scale"] <= 1 or not (mounts := body["launchConfig"].get("dataVolumes")):
         return
-    # Imported late: most commands need neither, and start faster without them.
-    from node.model import LaunchConfig, ServiceConfig
-    from node.state.rules.single_writer import shared_volume_warning
-
     launch = LaunchConfig(image_uuid="", data_volumes=tuple(mounts), labels=body["launchConfig"].get("labels", {}))
     if warning := shared_volume_warning(ServiceConfig(name=body["name"], scale=body["scale"], launch=launch), stack):
         session.note(clean(f"warning: {warning}"))

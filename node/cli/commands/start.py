@@ -10,9 +10,12 @@ import os
 import shlex
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from ipaddress import IPv4Network
 
 import click
+lazy import trio
+lazy from msgspec.structs import replace
 
 from node.cli.contained import save_welcome
 from node.cli.errors import CliError, with_program_name
@@ -43,12 +46,13 @@ from node.cli.settings import Settings
 from node.cli.welcome import ClusterWelcome, render_welcome
 from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, VERSION, api_url, sends_keys_in_clear
 from node.installation.container import IS_IMAGE
-
-if TYPE_CHECKING:
-    from node.membership.bootstrap import ClusterSettings, NewCluster
-    from node.model import HostFacts, OverlayMode
-    from node.ports import EngineVersion
-    from node.store.identity import Identity
+lazy from dns.control import LISTEN
+lazy from node.membership.bootstrap import ClusterSettings, NewCluster, bootstrap_cluster
+lazy from node.membership.preflight import LocalRequirements, ask_docker, check_local
+lazy from node.model import HostFacts, OverlayMode
+lazy from node.network.overlay.firewall import find_firewall
+lazy from node.ports import EngineVersion
+lazy from node.store.identity import Identity, seeds_with
 
 OVERLAY_NETWORK = "10.42.0.0/16"
 OVERLAY_SUBNET_BITS = 24
@@ -126,9 +130,6 @@ def plan_cluster(host: HostFlags, mode: OverlayMode, network: str, bits: int, *,
     `mode` and `network` are the kind and the CIDR of the overlay network, and `bits` is the prefix length of each
     host's subnet in it. `is_open` lets anyone use the API without a key.
     """
-    from node.membership.bootstrap import ClusterSettings
-    from node.model import HostFacts
-
     name, labels = host_name(host.name), read_pairs(host.labels, "--label")
     chosen = choose_address(host.advertise, network)
     return ClusterSettings(
@@ -149,8 +150,6 @@ def plan_cluster(host: HostFlags, mode: OverlayMode, network: str, bits: int, *,
 
 
 def _check_network(text: str, bits: int) -> str:
-    from ipaddress import IPv4Network
-
     try:
         network = IPv4Network(text)
     except ValueError as error:
@@ -179,10 +178,6 @@ def start_member(
     raised if there are any, or if `host` has labels, or another name or port than `identity`. `peers` are the values of
     --peer: new addresses of other hosts.
     """
-    from msgspec.structs import replace
-
-    from node.store.identity import seeds_with
-
     try:
         seeds = seeds_with(identity, peers) if peers else identity.seeds
     except ValueError as error:
@@ -220,10 +215,6 @@ def _refuse_contradictions(host: HostFlags, identity: Identity, member: str) -> 
 
 def _bootstrap(daemon_settings: DaemonSettings, settings: ClusterSettings) -> NewCluster:
     """Check this host and write a new cluster into its folder."""
-    import trio
-
-    from node.membership.bootstrap import bootstrap_cluster
-
     facts = trio.run(check_host, daemon_settings, settings)
     with locked_data_folder(daemon_settings) as folder:
         try:
@@ -239,10 +230,6 @@ async def check_host(daemon_settings: DaemonSettings, settings: ClusterSettings)
 
     Raises CliError if a check fails.
     """
-    from dns.control import LISTEN
-    from node.membership.preflight import LocalRequirements, ask_docker, check_local
-    from node.network.overlay.firewall import find_firewall
-
     fetch_version = engine_version_fetcher(daemon_settings)
     network, leftovers = settings.overlay_network, await detect_leftovers(daemon_settings)
     local = LocalRequirements(
@@ -275,8 +262,6 @@ async def check_host(daemon_settings: DaemonSettings, settings: ClusterSettings)
 
 def facts_of(version: EngineVersion, mtu: int) -> HostFacts:
     """Return a host's initial facts, from its Docker engine's version report."""
-    from node.model import HostFacts
-
     return HostFacts(
         docker_version=version.version,
         docker_api=version.api,

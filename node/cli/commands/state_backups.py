@@ -9,9 +9,10 @@ import os
 import time
 from pathlib import Path
 from random import SystemRandom
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy import msgspec
 
 from node.cli.errors import CliError
 from node.cli.hosting import host_options
@@ -22,10 +23,23 @@ from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.platforms import require_linux
 from node.cli.session import CLUSTER, ApiSession, pass_session
 from node.sizes import render_size
-
-if TYPE_CHECKING:
-    from node.capabilities.state_backups.file import BackupHeader
-    from node.capabilities.state_backups.restore import OpenedBackup
+lazy from node.capabilities.state_backups.file import (
+    BackupError,
+    BackupHeader,
+    Recipient,
+    key_of_passphrase,
+    read_header,
+    read_key_file,
+    read_recipient,
+    recipient_of_passphrase,
+    render_key_file,
+)
+lazy from node.capabilities.state_backups.plan import file_name
+lazy from node.capabilities.state_backups.restore import OpenedBackup, open_backup
+lazy from node.cli.client import failure_of
+lazy from node.cli.restoring import restore_here
+lazy from node.model.sealing import generate_key_pair
+lazy from node.store.files import write_private
 
 Json = dict[str, Any]
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -52,8 +66,6 @@ def _cluster(session: ApiSession) -> Json:
 
 
 def _write_new(path: Path, content: bytes) -> None:
-    from node.store.files import write_private
-
     if os.path.lexists(path):
         raise CliError(f"{path} exists", "it is never overwritten", "choose another name")
     write_private(path.absolute(), content)
@@ -69,9 +81,6 @@ def keygen(session: ApiSession, file: Path) -> None:
     Set that as backup.recipient, and a place as backup.to: then the cluster makes a backup each day.  Keep FILE away
     from the cluster; only it opens these backups.
     """
-    from node.capabilities.state_backups.file import Recipient, render_key_file
-    from node.model.sealing import generate_key_pair
-
     private, public = generate_key_pair(SystemRandom())
     _write_new(file, render_key_file(private).encode())
     session.printer.one({"file": str(file), "recipient": Recipient(public).text}, Recipient(public).text)
@@ -89,10 +98,6 @@ def create(
     session: ApiSession, file: Path | None, recipient: str | None, from_stdin: bool, allow_incomplete: bool
 ) -> None:
     """Write a backup to FILE, or to a new file in this folder."""
-    from node.capabilities.state_backups.file import BackupError, read_header, recipient_of_passphrase
-    from node.capabilities.state_backups.plan import file_name
-    from node.cli.client import failure_of
-
     _cluster(session)
     try:
         if recipient is None:
@@ -119,15 +124,11 @@ def create(
 
 
 def _backup_row(path: Path, header: BackupHeader, size_bytes: int) -> Json:
-    import msgspec
-
     found = {"id": str(path), "place": str(path), "bytes": size_bytes, "problem": header.problem or None}
     return {**msgspec.to_builtins(header), **found, "createdTS": header.created, "hostName": header.host}
 
 
 def _inspect_file(path: Path) -> Json:
-    from node.capabilities.state_backups.file import BackupError, read_header
-
     try:
         data = path.read_bytes()
         return _backup_row(path, read_header(data), len(data))
@@ -161,15 +162,6 @@ def ls(session: ApiSession, folder: Path | None) -> None:
 
 
 def _open(file: Path, key_file: Path | None, *, from_stdin: bool) -> OpenedBackup:
-    from node.capabilities.state_backups.file import (
-        BackupError,
-        key_of_passphrase,
-        read_header,
-        read_key_file,
-        read_recipient,
-    )
-    from node.capabilities.state_backups.restore import open_backup
-
     data = file.read_bytes()
     try:
         recipient = read_recipient(read_header(data).recipient)
@@ -230,8 +222,6 @@ def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdi
     and must be off, as must hosts that joined after the backup. No container is touched until `node backup resume`.
     """
     require_linux("backup restore")
-    from node.cli.restoring import restore_here
-
     restore_here(session, lambda: _open(file, key_file, from_stdin=from_stdin), flags)
 
 

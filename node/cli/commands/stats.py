@@ -9,7 +9,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -22,9 +22,11 @@ from node.cli.options import connection_options
 from node.cli.output import Column, render_sizes, render_table
 from node.cli.session import ApiSession, pass_session
 from node.sizes import UNKNOWN
+lazy from node.cli.client import ApiFailure
+lazy from node.cli.sockets import ClientSocket, SocketEnded, connect_with
 
-if TYPE_CHECKING:
-    from node.cli.sockets import ClientSocket
+# A dataclass evaluates its annotations, which would load a lazy import; an alias defers that.
+type _ClientSocket = ClientSocket
 
 Json = dict[str, Any]
 
@@ -75,7 +77,7 @@ class StatsWatch:
     """The resource type: "container" or "host"."""
     names: dict[str, str]
     """The name of each watched resource, by id."""
-    sockets: dict[ClientSocket, str] = field(default_factory=dict)
+    sockets: dict[_ClientSocket, str] = field(default_factory=dict)
     """The open stats websockets, each with the name of the resource that it was opened for."""
     latest: dict[str, Json] = field(default_factory=dict)
     """The newest sample of each resource, by id."""
@@ -90,8 +92,6 @@ class StatsWatch:
         `link` names the entry in each resource's `links` that grants access to its stats websocket. Unless `is_once` is
         set, raises CliError when all streams have ended.
         """
-        from node.cli.sockets import connect_with
-
         try:
             for each in sources:
                 access = self.session.client.get(str(each.row["links"][link]).removeprefix(_base_of(each.row)))
@@ -119,8 +119,6 @@ class StatsWatch:
 
     def _collect(self, timeout: float) -> list[Json]:
         """Wait up to `timeout` seconds for samples, record them and return them."""
-        from node.cli.sockets import SocketEnded
-
         fresh: list[Json] = []
         for socket in select.select(list(self.sockets), [], [], timeout)[0]:
             try:
@@ -141,8 +139,6 @@ class StatsWatch:
 
     def _name_of(self, key: str) -> str:
         """Look up the name of a resource that appeared after the watch began."""
-        from node.cli.client import ApiFailure
-
         try:
             return str(self.session.client.get(self.session.path(self.noun, key)).get("name") or key)
         except ApiFailure:

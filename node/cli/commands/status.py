@@ -18,6 +18,8 @@ from node.cli.options import connection_options, output_options
 from node.cli.output import Column, clean, paint, pluck, render_moment, render_table
 from node.cli.session import CLUSTER, ApiSession, open_access_alarms, own_member, pass_session
 from node.config import DATA_DIR, sends_keys_in_clear
+lazy from node.store.files import CorruptFileError
+lazy from node.store.identity import DataFolder
 
 Json = dict[str, Any]
 MAX_SHOWN = 10
@@ -62,9 +64,6 @@ def _not_running(data_dir: Path, socket: str) -> CliError:
 
 def _member_of(data_dir: Path) -> str | None:
     """Return the cluster of this host; None if it has none or only root can read it."""
-    from node.store.files import CorruptFileError
-    from node.store.identity import DataFolder
-
     try:
         identity = DataFolder(data_dir).load()
     except OSError, CorruptFileError:

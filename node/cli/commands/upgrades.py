@@ -24,6 +24,10 @@ from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.releasing import list_releases
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
+lazy from node.cli.client import ApiFailure
+lazy from node.cli.compose.stack import config_of
+lazy from node.model.local_images import is_mutable_tag
+lazy from node.state.traffic.domains import lifted_restrictions
 
 Json = dict[str, Any]
 
@@ -65,8 +69,6 @@ def call_action(
 
     If the resource's state does not allow the action, raises a CliError that suggests what to run instead.
     """
-    from node.cli.client import ApiFailure
-
     try:
         session.act(noun, found.id, action, body)
     except ApiFailure as failure:
@@ -200,8 +202,6 @@ def upgrade(
 
 def _require_new_build(session: ApiSession, service: Json, image: str | None) -> None:
     """Raise UsageError unless the service's image tag now resolves to a different digest."""
-    from node.cli.client import ApiFailure
-
     runs = (service.get("imageDigests") or {}).get(image)
     if runs is None:
         raise click.UsageError("nothing to change: give an image, or an option such as --env")
@@ -360,9 +360,6 @@ _STEPS = {
 
 def _confirm_opened_domains(session: ApiSession, service: Json, launch: Json, *, yes: bool) -> None:
     """Ask before the earlier launch config `launch` weakens a restriction that Traefik's labels give a domain."""
-    from node.cli.compose.stack import config_of  # Imported late, since --help must not load the state.
-    from node.state.traffic.domains import lifted_restrictions
-
     now, then = config_of(service), config_of(service | {"launchConfig": launch})
     before, after = [(now.launch, now.domains)], [(then.launch, now.domains)]
     if lifted := ", ".join(lifted_restrictions(before, after, or_widened=True)):
@@ -411,8 +408,6 @@ def _step(noun: str, name: str) -> click.Command:
 
 def _warn_of_unpinned_job(session: ApiSession, found: NamedRow, launch: Json | None, digests: Json | None) -> None:
     """Warn if a scheduled job goes back to a version, with `launch` and `digests`, that has no build to go back to."""
-    from node.model.local_images import is_mutable_tag  # Imported late, since --help must not load the model.
-
     image = (launch or {}).get("imageUuid", "").removeprefix("docker:")
     if found.row.get("schedule") and image and not digests and is_mutable_tag(image):
         session.note(clean(f"warning: {found.names[0]} has not run in that version, and takes the newest {image}"))

@@ -33,6 +33,9 @@ from node.state.rules.databases import database_kind, server_in
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, exclusive_volumes
 from node.state.units import launches_of
+lazy from node.cli.sockets import SocketEnded, connect_with
+lazy from node.http.parser import InvalidMessage, ResponseParser
+lazy from node.http.rendering import render_request
 
 Json = dict[str, Any]
 
@@ -296,10 +299,6 @@ def _ask_docker(
     timeout: float | None = DOCKER_TIMEOUT,
 ) -> bytes:
     """Send one request to a host's Docker, and return the body of the response. Raises CliError if it fails."""
-    from node.cli.sockets import SocketEnded, connect_with
-    from node.http.parser import InvalidMessage, ResponseParser
-    from node.http.rendering import render_request
-
     content = b"" if body is None else json.dumps(body).encode()
     request = render_request(method, target, {"Host": "docker", "Content-Type": "application/json"}, content)
     parser, head, response = ResponseParser(method), None, b""

@@ -25,6 +25,7 @@ from node.model import LaunchConfig
 from node.model.local_images import PREFIX, local_reference
 from node.state.rules.privileges import host_privileges
 from node.state.units import launches_of
+lazy from node.engine.build_context import DOCKERFILE, digest_context, pack_context
 
 BuildPolicy = Literal["nothing", "missing", "all"]
 """Which of the project's images to build: none, only the missing images, or all.
@@ -95,8 +96,6 @@ def _is_listed(inventory: ImageInventory, reference: str) -> bool:
 
 def _digest_inputs(build: ComposeBuild) -> str:
     """Return a digest of a build's context and options; empty if it must run anyway, or `_build` will refuse it."""
-    from node.engine.build_context import digest_context
-
     if not build.folder or build.is_always or build.options.no_cache or build.options.pull:
         return ""
     try:
@@ -114,8 +113,6 @@ def _find_ignore_file(build: ComposeBuild) -> Path:
 
 
 def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuild) -> str:
-    from node.engine.build_context import DOCKERFILE, pack_context
-
     body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
     folder, host_id = Path(build.folder), inventory.pick_host(build.name)
 

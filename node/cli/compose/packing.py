@@ -26,6 +26,7 @@ from node.model.folder_archives import ArchiveEntry, read_archive, write_archive
 from node.model.local_images import local_reference
 from node.plan.host.image_archives import tar_header
 from node.state.secrets import MAX_VALUE_BYTES
+lazy from protocol.seal import content_cipher
 
 EXCLUDED_NAMES = frozenset({
     ".git", ".hg", ".svn", ".bzr", ".jj", ".gitignore", ".gitkeep", ".keep", ".DS_Store", "__pycache__", RECORD_NAME,
@@ -110,8 +111,6 @@ class _Layer:
     size_bytes: int
 
     def __iter__(self) -> Iterator[bytes]:
-        from protocol.seal import content_cipher  # Most commands need not load cryptography.
-
         encrypt, digest = content_cipher(self.key), hashlib.sha256()
         yield tar_header(PAYLOAD_NAME, self.size_bytes)
         for chunk in read_content(self.root, self.mount_points):

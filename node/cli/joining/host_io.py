@@ -21,6 +21,7 @@ from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
 from protocol.join import Endpoint, Finding, JoinFacts
 from protocol.probe import ProbeKeys
+lazy from node.capabilities.orchestrators.checks import check_for
 
 
 class Listener(Protocol):
@@ -44,8 +45,6 @@ class JoinHostIO:
 
         `overlay_network` is the CIDR of the cluster's container network.
         """
-        from node.capabilities.orchestrators.checks import check_for
-
         return await check_for(choice, overlay_network)
 
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:

@@ -14,7 +14,6 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
 
 import msgspec
 import trio
@@ -70,9 +69,7 @@ from protocol.pki import (
 from protocol.probe import ProbeKeys, derive_probe_key
 from protocol.seal import new_private_key, public_of
 from protocol.tokens import parse_token
-
-if TYPE_CHECKING:
-    from node.cli.joining.leftovers import Leftovers
+lazy from node.cli.joining.leftovers import Leftovers, LeftoversError
 
 PROBE_SECONDS = 60.0
 """Seconds for which this host accepts the probes of one preflight check."""
@@ -235,8 +232,6 @@ async def _conversation(
 
 
 async def _clear(leftovers: Leftovers) -> Finding | None:
-    from node.cli.joining.leftovers import LeftoversError
-
     try:
         return await leftovers.remove()
     except LeftoversError as error:

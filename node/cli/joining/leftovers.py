@@ -20,6 +20,7 @@ from node.plan.host.overlay import OverlayLeftovers
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError, OrchestratorError
 from protocol.join import Finding
+lazy from node.capabilities.orchestrators.kubernetes.worker import remove_worker
 
 CHECK = "former membership"
 """The title of this module's preflight check."""
@@ -76,8 +77,6 @@ class Leftovers(msgspec.Struct, frozen=True):
         try:
             await trio.to_thread.run_sync(remove_from_engine, self.engine)
             if self.has_kubelet:
-                from node.capabilities.orchestrators.kubernetes.worker import remove_worker
-
                 await trio.to_thread.run_sync(remove_worker)
             if self.dns_socket is not None:
                 await terminate_server(self.dns_socket)

@@ -11,6 +11,9 @@ from math import inf
 
 import msgspec
 import trio
+lazy from wsproto.connection import SERVER, Connection, ConnectionState
+lazy from wsproto.events import BytesMessage, CloseConnection, Event, Message, Ping, TextMessage
+lazy from wsproto.utilities import LocalProtocolError, generate_accept_token
 
 from node.http.server.errors import ApiError, http_error
 from node.http.server.messages import KIB, Request, Response
@@ -71,9 +74,6 @@ def check_handshake(request: Request) -> Response | None:
 
 def handshake_headers(request: Request) -> list[tuple[str, str]]:
     """Return the headers of the answer that accepts a handshake."""
-    # Imported on first use: most daemons never need it.
-    from wsproto.utilities import generate_accept_token
-
     token = generate_accept_token((request.header("sec-websocket-key") or "").encode())
     return [("Upgrade", "websocket"), ("Connection", "Upgrade"), ("Sec-WebSocket-Accept", token.decode())]
 
@@ -97,8 +97,6 @@ class Socket:
 
         `turns` is a limiter, shared between sockets, on the work done in one round of the event loop.
         """
-        from wsproto.connection import SERVER, Connection
-
         self._stream = stream
         self._limits = limits or SocketLimits()
         self._turns = turns or BurstLimiter(1)
@@ -128,14 +126,10 @@ class Socket:
 
     async def send_text(self, text: str) -> None:
         """Send a text message; SocketClosed if the client is gone or too slow."""
-        from wsproto.events import TextMessage
-
         await self._send(TextMessage(text))
 
     async def send_bytes(self, payload: bytes) -> None:
         """Send a binary message; SocketClosed if the client is gone or too slow."""
-        from wsproto.events import BytesMessage
-
         await self._send(BytesMessage(payload))
 
     async def receive(self) -> str | bytes | None:
@@ -159,9 +153,6 @@ class Socket:
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame; harmless if the websocket is closed already."""
-        from wsproto.connection import ConnectionState
-        from wsproto.events import CloseConnection
-
         if self._is_closing or self._ws.state not in (ConnectionState.OPEN, ConnectionState.REMOTE_CLOSING):
             return
         self._is_closing = True
@@ -176,8 +167,6 @@ class Socket:
 
         If the connection were closed earlier, the kernel could drop output that the client has not read yet.
         """
-        from wsproto.events import CloseConnection
-
         if self._waits_for_reader:
             await self._send(CloseConnection(NORMAL))
             await self.drain()
@@ -196,8 +185,6 @@ class Socket:
 
     async def keep_alive(self) -> None:
         """Ping a silent client; return when it does not answer."""
-        from wsproto.events import Ping
-
         interval, timeout = self._limits.ping_interval, self._limits.ping_timeout
         while not self._input_ended:
             await trio.sleep_until(self._last_received_at + interval)
@@ -221,9 +208,6 @@ class Socket:
 
     async def _next_message(self) -> str | bytes | None:
         """Return the next complete message of the input, if there is one."""
-        from wsproto.connection import ConnectionState
-        from wsproto.events import CloseConnection, Message, Ping
-
         for event in self._ws.events():
             self._events += 1
             if self._events % EVENTS_AT_A_TIME == 0:
@@ -298,9 +282,6 @@ class Socket:
         await self._write(event, inf if self._waits_for_reader else self._limits.write_timeout)
 
     async def _write(self, event: object, timeout: float) -> None:
-        from wsproto.events import Event
-        from wsproto.utilities import LocalProtocolError
-
         assert isinstance(event, Event)
         with trio.move_on_after(timeout):
             async with self._writing:

@@ -7,7 +7,6 @@ keeps working while the daemon is down.
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -19,9 +18,10 @@ from node.plan.host.peers import render_overlay
 from node.ports import Engine, EngineError, NetworkSpec
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
+lazy from node.network.overlay.overlay import Overlay
 
-if TYPE_CHECKING:
-    from node.network.overlay.overlay import Overlay
+# A dataclass evaluates its annotations, which would load a lazy import; an alias defers that.
+type _Overlay = Overlay
 
 MAX_ROUND_INTERVAL = 60.0
 """Longest time between two checks of the overlay, in seconds."""
@@ -56,7 +56,7 @@ class OverlayLoop:
     """This host's WireGuard private key."""
     consensus: Consensus
     engine: Engine
-    overlay: Overlay
+    overlay: _Overlay
     on_news: Callable[[], None] = lambda: None
     """Called when the kind of tunnel or the MTU has changed."""
     address_is_own: bool = True
