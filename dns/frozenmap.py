@@ -7,16 +7,15 @@ only reads buckets that differ.  So a small change of a large map is quick to ma
 
 from collections.abc import Iterator, Mapping
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any
 
 BUCKETS = 4096
 
-V = TypeVar("V")
 _EMPTY_BUCKET: dict[str, Any] = {}
 """The bucket without entries; never written to."""
 
 
-class FrozenMap(Mapping[str, V]):
+class FrozenMap[V](Mapping[str, V]):
     """An immutable mapping with string keys; `mutate` makes changed copies cheaply."""
 
     __slots__ = ("_buckets", "_size")

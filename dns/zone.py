@@ -9,7 +9,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from types import MappingProxyType
 from typing import Any
 
 from dns.frozenmap import FrozenMap
@@ -72,10 +71,6 @@ class GapError(Exception):
     """A change does not follow from the zone's serial or the previous part; the whole zone must be sent."""
 
 
-def _no_scopes() -> Mapping[str, tuple[str, ...]]:
-    return MappingProxyType({})
-
-
 @dataclass(frozen=True, slots=True)
 class Zone:
     """One version of the names of an environment, as one host serves them."""
@@ -85,13 +80,13 @@ class Zone:
 
     domain: str = DEFAULT_DOMAIN
     names: FrozenMap[Record] = field(default_factory=FrozenMap)
-    scopes: Mapping[str, tuple[str, ...]] = field(default_factory=_no_scopes)
+    scopes: Mapping[str, tuple[str, ...]] = frozendict()
     """Address of a client → its search list, most specific first."""
 
     upstreams: tuple[str, ...] = ()
     """Resolvers for names that are not ours: `address`, `address:port` or `[address]:port`."""
 
-    resolvers: Mapping[str, tuple[str, ...]] = field(default_factory=_no_scopes)
+    resolvers: Mapping[str, tuple[str, ...]] = frozendict()
     """Address of a client → the resolvers that it has chosen instead of `upstreams`."""
 
     allow: tuple[str, ...] = ()
@@ -173,9 +168,9 @@ class ZoneChange:
 
     from_serial: int
     to_serial: int
-    set: Mapping[str, Record] = field(default_factory=_no_scopes)
+    set: Mapping[str, Record] = frozendict()
     drop: tuple[str, ...] = ()
-    set_scopes: Mapping[str, tuple[str, ...]] = field(default_factory=_no_scopes)
+    set_scopes: Mapping[str, tuple[str, ...]] = frozendict()
     drop_scopes: tuple[str, ...] = ()
     upstreams: tuple[str, ...] | None = None
     allow: tuple[str, ...] | None = None
@@ -186,7 +181,7 @@ class ZoneChange:
     more: bool = False
     """Whether another part follows; the change takes effect with the last one."""
 
-    set_resolvers: Mapping[str, tuple[str, ...]] = field(default_factory=_no_scopes)
+    set_resolvers: Mapping[str, tuple[str, ...]] = frozendict()
     drop_resolvers: tuple[str, ...] = ()
 
 

@@ -1,10 +1,8 @@
 """`Steps`, the type of a long, pure computation that can be paused. node.runtime.slices runs one on the event loop."""
 
 from collections.abc import Generator
-from typing import TypeVar
 
-T = TypeVar("T")
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A generator that yields wherever other tasks may run, and returns a T. It must not read data that they can change."""
 
 

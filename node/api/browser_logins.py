@@ -7,7 +7,7 @@ the details are in the audit log.
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urldefrag, urlencode
 
 import msgspec
@@ -49,8 +49,6 @@ READ_TIMEOUT = 2.0
 MAX_LOGIN_REQUESTS = 120
 """Most requests per minute from one address, on each host; a login takes two or three."""
 _HEADERS = (("Cache-Control", "no-store"), ("Referrer-Policy", "no-referrer"), ("X-Content-Type-Options", "nosniff"))
-
-T = TypeVar("T")
 
 
 class _StaleLogin(Exception):
@@ -161,7 +159,7 @@ class _LoginStep:
         self._is_setup = login.is_setup
         return row
 
-    async def _call_provider(self, row: LoginProvider, use: Callable[[Any], T]) -> T:
+    async def _call_provider[T](self, row: LoginProvider, use: Callable[[Any], T]) -> T:
         return await self._node.access.providers.call(
             row, "set-up" if self._is_setup else "login", use, address=self._request.client
         )

@@ -7,7 +7,7 @@ is reserved for clients that have logged in before, so that unknown clients cann
 from collections import Counter
 from collections.abc import Callable
 from functools import cache
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 import trio
@@ -15,7 +15,6 @@ lazy import bcrypt
 lazy from argon2 import PasswordHasher
 lazy from argon2.exceptions import Argon2Error, InvalidHashError
 
-T = TypeVar("T")
 Lane = Literal["known", "strangers", "changes"]
 """The queue in which a request waits for a hashing thread.
 
@@ -81,7 +80,7 @@ class Passwords:
         verdict = await self._run(lambda: _verify(compared, password), lane)
         return Verdict(False) if stored is None else verdict
 
-    async def _run(self, work: Callable[[], T], lane: Lane) -> T:
+    async def _run[T](self, work: Callable[[], T], lane: Lane) -> T:
         if self._waiting[lane] >= MAX_WAITING:
             raise TooManyWaiting(f"{self._waiting[lane]} others are being checked: try again in a moment")
         self._waiting[lane] += 1

@@ -6,7 +6,7 @@ resource tomorrow.
 
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -15,14 +15,12 @@ from node.cli.names import NamedRow, pick
 from node.cli.output import clean
 from node.cli.session import ApiSession
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 abandon_option = click.option(
     "--abandon-data", is_flag=True, help="Go on even if the new containers lack data that the old ones write to."
 )
 
 
-def yes_option(*more: str) -> Callable[[F], F]:
+def yes_option[F: Callable[..., Any]](*more: str) -> Callable[[F], F]:
     """Add --yes, which skips the confirmation; `more` are aliases for it."""
     help_ = "Do not ask. Without a terminal nothing is asked, and only full names and ids are accepted."
     return click.option("--yes", "-y", *more, "yes", is_flag=True, help=help_)
@@ -77,7 +75,7 @@ def warn_of_anonymous_volumes(session: ApiSession, services: Iterable[Mapping[st
             )
 
 
-def lose_data_option() -> Callable[[F], F]:
+def lose_data_option[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Add --lose-data, which is required to remove a host that holds data."""
     return click.option("--lose-data", is_flag=True, help="Accept the loss of the data that only this host has.")
 

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import click
 
@@ -46,8 +46,6 @@ lazy from node.ports import EngineVersion
 lazy from node.store.files import CorruptFileError
 lazy from node.store.identity import DataFolder, FolderInUseError, Identity
 lazy from protocol.join import Finding, KernelFeatures
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 AUTO = "auto"
 """The --advertise value that makes a joining host advertise its source address as the cluster observes it."""
@@ -107,7 +105,7 @@ class HostFlags:
     api_key_file: Path | None = None
 
 
-def host_options() -> Callable[[F], F]:
+def host_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Add the host and daemon options that `start` and `join` share."""
     options = [
         click.option(

@@ -9,8 +9,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -18,7 +17,6 @@ from node.cli.errors import CliError
 from node.cli.options import all_options
 lazy from node.model.images import image_from_user_input, image_name_error
 
-F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
 
 NAME_CHARS = 63
@@ -53,12 +51,12 @@ _HEALTH_OPTIONS = (
 )
 
 
-def health_options() -> Callable[[F], F]:
+def health_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Return a decorator that adds --health-port, --health-path and --health-interval."""
     return all_options(_HEALTH_OPTIONS)
 
 
-def launch_options(*, starts: bool = True) -> Callable[[F], F]:
+def launch_options[F: Callable[..., Any]](*, starts: bool = True) -> Callable[[F], F]:
     """Add the options that describe a container and its command. With `starts` false, --no-start is left out."""
     options = [
         click.argument("words", nargs=-1, metavar="[-- COMMAND...]", type=click.UNPROCESSED),
@@ -110,7 +108,7 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
     return all_options(options if starts else options[:-1])
 
 
-def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = MappingProxyType({})) -> dict[str, str]:
+def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = frozendict()) -> dict[str, str]:
     """Parse NAME=VALUE pairs of the option `flag`; a bare NAME takes its value from `known`."""
     found: dict[str, str] = {}
     for text in texts:

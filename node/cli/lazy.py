@@ -8,7 +8,6 @@ import importlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
-from types import MappingProxyType
 from typing import Any
 
 import click
@@ -57,7 +56,7 @@ class CliGroup(click.Group):
         self,
         *args: Any,
         examples: Sequence[str] = (),
-        hints: Mapping[str, str] = MappingProxyType({}),
+        hints: Mapping[str, str] = frozendict(),
         **kwargs: Any,
     ) -> None:
         kwargs.setdefault("context_settings", CONTEXT_SETTINGS)
@@ -107,8 +106,8 @@ class LazyGroup(CliGroup):
         self,
         *args: Any,
         entries: Mapping[str, LazyCommand],
-        verbs: Mapping[str, str] = MappingProxyType({}),
-        alone: Mapping[str, str] = MappingProxyType({}),
+        verbs: Mapping[str, str] = frozendict(),
+        alone: Mapping[str, str] = frozendict(),
         host_only: Sequence[str] = (),
         **kwargs: Any,
     ) -> None:

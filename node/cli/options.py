@@ -6,7 +6,7 @@ before or after the command's name; if it is given in both places, the later val
 
 import math
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 lazy from click.shell_completion import CompletionItem
@@ -15,8 +15,6 @@ from node.cli.settings import META_KEY, WAIT_TIMEOUT
 lazy from node.cli.completing import complete_names
 lazy from node.cli.fields import check_template
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 
 def _store(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
     if value is not None and value != () and param.name is not None:
@@ -24,7 +22,7 @@ def _store(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
     return value
 
 
-def _flag(*names: str, help: str, **means: Any) -> Callable[[F], F]:
+def _flag[F: Callable[..., Any]](*names: str, help: str, **means: Any) -> Callable[[F], F]:
     """Return a flag that stands for other settings."""
 
     def note(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
@@ -53,17 +51,17 @@ def _store_template(ctx: click.Context, param: click.Parameter, value: str | Non
     return value
 
 
-def _format(what: str) -> Callable[[F], F]:
+def _format[F: Callable[..., Any]](what: str) -> Callable[[F], F]:
     help_ = f"Print {what}, such as '{{{{.name}}}} {{{{.state}}}}'; or json, yaml, table."
     return click.option("--format", metavar="TEMPLATE", callback=_store_template, help=help_, expose_value=False)
 
 
-def _output(*kinds: str, help: str) -> Callable[[F], F]:
+def _output[F: Callable[..., Any]](*kinds: str, help: str) -> Callable[[F], F]:
     kind = click.Choice(kinds)
     return click.option("--output", "-o", type=kind, callback=_store_output, expose_value=False, help=help)
 
 
-def _option(*names: str, **more: Any) -> Callable[[F], F]:
+def _option[F: Callable[..., Any]](*names: str, **more: Any) -> Callable[[F], F]:
     return click.option(*names, expose_value=False, callback=_store, default=None, **more)
 
 
@@ -85,7 +83,7 @@ def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], list
     return complete
 
 
-def connection_options(*, env: bool = True) -> Callable[[F], F]:
+def connection_options[F: Callable[..., Any]](*, env: bool = True) -> Callable[[F], F]:
     """Add the options that select the API, credentials and environment. `env=False` omits the alias --env."""
     names = ("--environment", "--env") if env else ("--environment",)
     return all_options(
@@ -112,7 +110,7 @@ def connection_options(*, env: bool = True) -> Callable[[F], F]:
     )
 
 
-def output_options() -> Callable[[F], F]:
+def output_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Add the output options of a command that prints one resource."""
     return all_options(
         [
@@ -123,7 +121,7 @@ def output_options() -> Callable[[F], F]:
     )
 
 
-def list_options() -> Callable[[F], F]:
+def list_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Add the output and filter options of a command that prints a list."""
     return all_options(
         [
@@ -143,13 +141,13 @@ def list_options() -> Callable[[F], F]:
     )
 
 
-def timeout_option(default: float, help: str = "How long to wait") -> Callable[[F], F]:
+def timeout_option[F: Callable[..., Any]](default: float, help: str = "How long to wait") -> Callable[[F], F]:
     """Add the option --wait-timeout. `default`, in seconds, only appears in the help text and is not applied here."""
     limit = "no limit" if default == math.inf else f"{default:g}"
     return _option("--wait-timeout", type=float, metavar="SECONDS", help=f"{help}; default: {limit}.")
 
 
-def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
+def wait_options[F: Callable[..., Any]](default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     """Add --wait/--no-wait, --detach, --quiet and `progress_options`, for a command that changes resources.
 
     `default_timeout`, in seconds, only appears in the help text.
@@ -164,7 +162,7 @@ def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     )
 
 
-def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
+def follow_options[F: Callable[..., Any]](default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     """Add only --wait/--no-wait, --wait-timeout and --progress, for a long operation such as a backup.
 
     `default_timeout`, in seconds, only appears in the help text.
@@ -178,7 +176,9 @@ def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     )
 
 
-def progress_options(timeout: str, *, steady: float, default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
+def progress_options[F: Callable[..., Any]](
+    timeout: str, *, steady: float, default_timeout: float = WAIT_TIMEOUT
+) -> Callable[[F], F]:
     """Add --wait-timeout, --steady, --progress and --json. The arguments only affect the help text.
 
     `timeout` is the description of --wait-timeout. `default_timeout` and `steady` are the defaults to show, in seconds.

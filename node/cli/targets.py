@@ -6,21 +6,20 @@ cluster: IP addresses or one host name. A `row` is a service's JSON object in th
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from node.cli.output import Column
 
 Json = dict[str, Any]
-F = TypeVar("F", bound=Callable[..., Any])
 
 WITHOUT_CONTAINERS = {"dnsService": "an alias", "externalService": "an external service"}
 """The API's kinds of service that run no containers, each with its description for messages."""
 _SELECTORS = {"selectorLink": "link", "selectorContainer": "container"}
 
 
-def selector_options(*, containers: bool = True) -> Callable[[F], F]:
+def selector_options[F: Callable[..., Any]](*, containers: bool = True) -> Callable[[F], F]:
     """Return a decorator that adds --selector-link and, if `containers` is true, --selector-container."""
     link = click.option(
         "--selector-link",

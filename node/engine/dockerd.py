@@ -13,7 +13,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import docker
 import docker.errors
@@ -100,7 +100,6 @@ VOLUME_POLL_INTERVAL = 1.0
 OPEN_TIMEOUT = 5.0
 """Seconds to wait for a response on a new connection; systemd accepts connections while it restarts Docker."""
 
-T = TypeVar("T")
 
 log = logging.getLogger("corral.engine")
 
@@ -653,7 +652,9 @@ class DockerEngine:
             await trio.to_thread.run_sync(read, limiter=self._streams, abandon_on_cancel=True)
             nursery.cancel_scope.cancel()
 
-    async def _call(self, call: Callable[[docker.APIClient], T], *, limiter: trio.CapacityLimiter | None = None) -> T:
+    async def _call[T](
+        self, call: Callable[[docker.APIClient], T], *, limiter: trio.CapacityLimiter | None = None
+    ) -> T:
         """Run `call` in a thread; if cancelled, do not wait for it, since a pull or a hung engine may take for ever.
 
         Whatever an abandoned call still creates has our label, so the next start of the daemon finds it.
@@ -662,7 +663,7 @@ class DockerEngine:
             self._in_thread, call, limiter=limiter or self._calls, abandon_on_cancel=True
         )
 
-    def _in_thread(self, call: Callable[[docker.APIClient], T]) -> T:
+    def _in_thread[T](self, call: Callable[[docker.APIClient], T]) -> T:
         try:
             client = self._client
             if client is None:

@@ -6,7 +6,7 @@ Environment is the API's `project`, a Stack is its `environment`.
 """
 
 from collections.abc import Mapping
-from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -36,7 +36,6 @@ from node.model.volume_backups import BackupRepository, VolumeTask
 from protocol.ids import NodeId
 
 AnyRow = Row | AuditRow | History
-AnyRowT = TypeVar("AnyRowT", bound=AnyRow)
 
 
 class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True):
@@ -103,9 +102,9 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     forgotten: int = 0
     """How many results were dropped from `recent` since the cluster began."""
 
-    def table(self, kind: type[AnyRowT]) -> Mapping[int, AnyRowT]:
+    def table[R: AnyRow](self, kind: type[R]) -> Mapping[int, R]:
         """Return the rows of a type by their id."""
-        rows: Mapping[int, AnyRowT] = getattr(self, TABLE_OF[kind])
+        rows: Mapping[int, R] = getattr(self, TABLE_OF[kind])
         return rows
 
 

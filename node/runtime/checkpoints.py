@@ -5,7 +5,6 @@ Such computations are generators that yield None as a *pause*; the functions her
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from itertools import islice
-from typing import TypeVar
 
 import trio
 
@@ -19,7 +18,6 @@ RENDERED_AT_A_TIME = 10
 FILTERED_AT_A_TIME = 1000
 """Number of rows that `filter_rows` reads between two pauses while none matches."""
 
-T = TypeVar("T")
 _THREAD = trio.CapacityLimiter(1)
 
 
@@ -31,7 +29,7 @@ def with_checkpoints[T](rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIM
     return _WithCheckpoints(iter(rows), at_a_time)
 
 
-class _WithCheckpoints(AsyncIterator[T]):
+class _WithCheckpoints[T](AsyncIterator[T]):
     """An iterator object and not a generator: it needs no closing if it is not exhausted."""
 
     def __init__(self, rows: Iterator[T | None], at_a_time: int) -> None:

@@ -2,11 +2,8 @@
 
 import logging
 from collections.abc import Callable, Iterable
-from typing import TypeVarTuple
 
 from node.runtime.logs import trace_error
-
-Ts = TypeVarTuple("Ts")
 
 log = logging.getLogger("corral.listeners")
 

@@ -4,13 +4,13 @@ from contextlib import closing
 
 import trio
 
-from node.steps import Steps, T
+from node.steps import Steps
 
 SLICE = 0.005
 """Seconds that a computation may run before it lets other tasks run."""
 
 
-async def in_slices(steps: Steps[T]) -> T:
+async def in_slices[T](steps: Steps[T]) -> T:
     """Run the generator `steps` to its end, and return its return value.
 
     Other tasks run at a `yield` once SLICE seconds have passed since they last could. Under a mock clock no time

@@ -1,14 +1,13 @@
 """The registry of the state machine's command handlers, filled by the `handles` decorator."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from node.commands import Command
 from node.model import Done
 from node.state.txn import Txn
 
-C = TypeVar("C", bound=Command)
-Handler = Callable[[Txn, C], Done]
+type Handler[C: Command] = Callable[[Txn, C], Done]
 """Applies one command by writing to the transaction, and returns its result. Raises RefusedError to reject it."""
 
 HANDLERS: dict[type[Command], Handler[Any]] = {}

@@ -10,14 +10,13 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from math import inf
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from node.model import (
     TABLE_OF,
     AnyRow,
-    AnyRowT,
     AuditRow,
     Change,
     Cluster,
@@ -57,7 +56,6 @@ TOO_MUCH = Refused(
 MAX_TIME = 2**64 - 1
 """The latest time in epoch ms that the state can hold: the largest integer of MessagePack."""
 
-RowT = TypeVar("RowT", bound=Row)
 RowWrite = tuple[Table, Any, Any]
 """One write, as (table, old row, new row). None means that the row did not exist, or was deleted."""
 Savepoint = tuple[int, int]
@@ -182,7 +180,7 @@ class Txn:
         """
         return msgspec.structs.replace(self._base, settings=self.settings, **self._tables)
 
-    def table(self, kind: type[AnyRowT]) -> Mapping[int, AnyRowT]:
+    def table[R: AnyRow](self, kind: type[R]) -> Mapping[int, R]:
         """Return the rows of a type by their id, as written so far."""
         rows = self._tables.get(TABLE_OF[kind])
         return self._base.table(kind) if rows is None else rows
@@ -293,7 +291,7 @@ class Txn:
         """Return the number that `next_number` would return for `counter`, without advancing the counter."""
         return (self._next_ids or self._base.next_ids).get(counter, 1)
 
-    def new_row(self, kind: type[RowT], command: msgspec.Struct, **others: Any) -> RowT:
+    def new_row[RowT: Row](self, kind: type[RowT], command: msgspec.Struct, **others: Any) -> RowT:
         """Build a row of the type `kind` with a new id. The caller stores it with `put`.
 
         Fields are copied from the fields of `command` that have the same names; `others` add to them or override them.

@@ -11,7 +11,7 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 import trio
 
@@ -30,9 +30,6 @@ MAX_SKIPPED_WAITS = 64
 
 One write skips it after the first timeout, and the number doubles with each consecutive timeout.
 """
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 class ThreadedStore:
@@ -81,7 +78,7 @@ class ThreadedStore:
             await self._call(self._store.stage, staging, first)
         return staging
 
-    async def _call(self, function: Callable[[*Ts], T], *args: *Ts, inline: bool = False) -> T:
+    async def _call[T, *Ts](self, function: Callable[[*Ts], T], *args: *Ts, inline: bool = False) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         try:
             self._lock.acquire_nowait()  # Acquiring the lock would cost a round of the event loop, even if it is free.

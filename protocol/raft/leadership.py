@@ -7,7 +7,6 @@ are sections of Ongaro's Raft dissertation.
 
 from collections.abc import Collection
 from math import inf
-from typing import TypeVar
 
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.log import Log
@@ -16,8 +15,6 @@ from protocol.raft.progress import Progress
 from protocol.raft.quorum import quorum_value
 from protocol.raft.replication import Replication
 from protocol.raft.vocabulary import Limits, LogLost, ProgressState, ReadAnswer, Send, Timing, TransferRefused
-
-_Value = TypeVar("_Value", bound=float)
 
 
 class Leadership(Replication):
@@ -77,7 +74,7 @@ class Leadership(Replication):
     def _heard_at(self, peer: NodeId, now: float) -> float:
         return now if peer == self._me else self._trusted(peer, self._progress[peer].heard_at, -inf)
 
-    def _trusted(self, peer: NodeId, value: _Value, default: _Value) -> _Value:
+    def _trusted[Value: float](self, peer: NodeId, value: Value, default: Value) -> Value:
         """3.8: a voter that has lost its log may have lost its vote too: it does not count until it is a learner."""
         return default if self._progress[peer].has_lost_log else value
 

@@ -10,7 +10,7 @@ import signal
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from scripts.benchlib.watch import enter, run_inside
 from scripts.benchlib.writers import PATIENCE, Put
@@ -19,7 +19,6 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import Lab
 from scripts.lablib.lab import Process
 
-T = TypeVar("T")
 HOSTS = ("h1", "h2", "h3")
 STACKS = "/v1/projects/1a5/environments"
 CLIENT_PORT, PEER_PORT = 2379, 2380
@@ -142,7 +141,7 @@ class EtcdGroup:
     def _network(self, host: str) -> Path:
         return Path(f"/proc/{self._lab.space(host).holder}/ns/net")
 
-    def _inside(self, host: str, work: Callable[[], T]) -> T:
+    def _inside[T](self, host: str, work: Callable[[], T]) -> T:
         return run_inside(self._network(host), work)
 
 

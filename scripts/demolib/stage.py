@@ -10,13 +10,11 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from scripts.demolib.api import Answer
 from scripts.demolib.cluster import NotSoError, eventually
 from scripts.lablib import LabError
-
-T = TypeVar("T")
 
 MAX_LINES = 14
 MAX_COLUMNS = 150
@@ -130,7 +128,7 @@ class Stage:
             raise FailedError(what)
         self._mark("ok", what)
 
-    def until(self, what: str, look: Callable[[], T | None], *, timeout: float = 60.0) -> T:
+    def until[T](self, what: str, look: Callable[[], T | None], *, timeout: float = 60.0) -> T:
         """Wait for an expectation, and print how long it took."""
         started_at = time.monotonic()
         try:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 from random import SystemRandom
-from types import MappingProxyType, TracebackType
+from types import TracebackType
 from typing import Any, Literal
 
 from scripts.lightlib.forking import Fork, Program
@@ -179,7 +179,7 @@ class LightNode:
         body: object = None,
         *,
         timeout: float = PATIENCE,
-        headers: Mapping[str, str] = MappingProxyType({}),
+        headers: Mapping[str, str] = frozendict(),
     ) -> Answer:
         """Send one request to this node's API; OSError where it breaks."""
         connection = http.client.HTTPConnection(self.address, self.api_port, timeout=timeout)

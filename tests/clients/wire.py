@@ -8,7 +8,6 @@ import gzip
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from types import MappingProxyType
 from urllib.parse import urlsplit
 
 import h11
@@ -84,9 +83,7 @@ class Wire:
         asked, self.asked = self.asked, []
         return asked
 
-    async def ask(
-        self, method: str, url: str, body: bytes = b"", headers: Mapping[str, str] = MappingProxyType({})
-    ) -> Reply:
+    async def ask(self, method: str, url: str, body: bytes = b"", headers: Mapping[str, str] = frozendict()) -> Reply:
         """Make one request and return the whole answer."""
         host, port, target = _address(url)
         self.asked.append(Asked(f"{method} {target}", body))
@@ -100,7 +97,7 @@ class Wire:
                 return await _read_reply(connection, stream)
 
     @asynccontextmanager
-    async def open_socket(self, url: str, headers: Mapping[str, str] = MappingProxyType({})) -> AsyncIterator[Frames]:
+    async def open_socket(self, url: str, headers: Mapping[str, str] = frozendict()) -> AsyncIterator[Frames]:
         """Open a websocket; RefusedSocketError where the answer is another."""
         host, port, target = _address(url)
         self.asked.append(Asked(f"SOCKET {target.partition('?')[0]}", b""))

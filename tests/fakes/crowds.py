@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from node.model import Container, ContainerStatus, Host, LaunchConfig, PortBinding, Service, Stack, State
-from node.steps import Steps, T
+from node.steps import Steps
 from tests.fakes.states import found, launch, node_id
 
 HOSTS = 1000
@@ -96,7 +96,7 @@ def full_cluster() -> State:
     return crowd(HOSTS, services, rows)
 
 
-def timed(steps: Steps[T]) -> tuple[T, float]:
+def timed[T](steps: Steps[T]) -> tuple[T, float]:
     """Run steps to their end; return what they come to, and the processor time of the longest.
 
     The collector waits meanwhile: how long it takes depends on what else this test run has made.

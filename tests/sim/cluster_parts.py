@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 import trio
@@ -42,8 +42,6 @@ from protocol.messages import Kind
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
 from protocol.swim.messages import Address
 from tests.sim.raft_cluster import Disk
-
-T = TypeVar("T")
 
 LAND = 0.5
 """Chance that what was under way when a daemon was killed happens all the same."""
@@ -222,7 +220,7 @@ class SimEngine:
         if held is not None:
             self.on_stop(held.seen)
 
-    async def _call(self, act: Callable[[], Awaitable[T]]) -> T:
+    async def _call[T](self, act: Callable[[], Awaitable[T]]) -> T:
         try:
             await self._wait()
         except trio.Cancelled:

@@ -7,14 +7,13 @@ from collections import defaultdict
 from collections.abc import Callable, Generator, Hashable, Iterator, Mapping, Sequence
 from functools import cached_property
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from node.model import TABLES, Confinement, Container, Service, State, Table
 from node.state.confinement import why_read_only
 from node.state.protection import Protection, ProtectionCache
 
-T = TypeVar("T")
-Work = Callable[..., Generator[None, None, T]]
+type Work[T] = Callable[..., Generator[None, None, T]]
 """A generator function that computes a result from an index, and yields wherever other tasks may run."""
 
 
@@ -88,7 +87,7 @@ class Index:
             self._running[key] = running
             yield None
 
-    def found(self, work: Work[T], *of: Any) -> T:
+    def found[T](self, work: Work[T], *of: Any) -> T:
         """Return the result of `work(index, *of)`, from the cache if possible.
 
         If `precompute` has not finished that result, the rest is computed now, without letting other tasks run.

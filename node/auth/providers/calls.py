@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from threading import Semaphore
-from typing import Any, Literal, Protocol, TypeVar
+from typing import Any, Literal, Protocol
 from weakref import WeakValueDictionary
 
 import trio
@@ -17,7 +17,6 @@ from node.model.secret_purposes import person_purpose, provider_purpose
 from node.state.tables.login_providers import MAX_IDENTITIES, MAX_TEXT
 from protocol.errors import AuthenticityError
 
-T = TypeVar("T")
 CallLane = Literal["login", "search", "confirm", "set-up"]
 """Names a separate thread pool, so that a flood of anonymous logins cannot starve the other calls."""
 
@@ -53,7 +52,7 @@ class ProviderCalls:
     _lanes: dict[CallLane, tuple[trio.CapacityLimiter, Semaphore]] = field(default_factory=dict)
     _shares: WeakValueDictionary[str, trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
 
-    async def call(
+    async def call[T](
         self,
         config: ProviderConfig | LoginProvider,
         lane: CallLane,

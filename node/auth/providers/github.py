@@ -5,7 +5,7 @@ GitHub's documentation ("Authorizing OAuth apps", the REST API).
 """
 
 from collections.abc import Sequence
-from typing import Literal, TypeVar
+from typing import Literal
 from urllib.parse import quote
 
 import msgspec
@@ -30,8 +30,6 @@ MAX_PAGES = 10
 """Maximum pages read of a user's organisations or teams, at 100 each; further ones grant no permissions."""
 MAX_FOUND = 50
 """Maximum number of search results."""
-
-T = TypeVar("T")
 
 
 class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -162,7 +160,7 @@ class GitHub:
         response = self._get(path, token)
         return None if response.status == 404 else response.read(_Owner, "search").identity
 
-    def _list(self, path: str, shape: type[list[T]], token: str) -> list[T]:
+    def _list[T](self, path: str, shape: type[list[T]], token: str) -> list[T]:
         rows: list[T] = []
         # Pages are counted here: the token must not follow a link.
         for page in range(1, MAX_PAGES + 1):

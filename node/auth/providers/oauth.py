@@ -11,7 +11,6 @@ import string
 from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
@@ -26,8 +25,6 @@ MAX_NAME = 255
 """Maximum characters in a user's or group's id or name from a provider."""
 
 _ORIGIN = re.compile(r"https?://(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?/?\Z")
-
-T = TypeVar("T")
 
 
 class Tokens(msgspec.Struct, frozen=True):
@@ -54,7 +51,7 @@ class OAuthResponse:
     headers: Mapping[str, str]
     body: bytes
 
-    def read(self, shape: type[T], step: Step, statuses: tuple[int, ...] = (200,)) -> T:
+    def read[T](self, shape: type[T], step: Step, statuses: tuple[int, ...] = (200,)) -> T:
         """Decode the JSON body into the type `shape`.
 
         Raises ProviderError if that fails, or if the status is not in `statuses`. `step` is the stage of the login that

@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 from math import inf
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 from urllib.parse import parse_qsl, unquote_plus
 
 import msgspec
@@ -70,8 +70,6 @@ LISTEN_RETRY_INTERVAL = 10.0
 TEXT = "text/plain; charset=utf-8"
 _UNKNOWN_CLIENT = "this is for the cluster's containers in the network mode managed, and {} is none on this host"
 _UNGUARDED = "this host cannot verify the addresses of containers now: see `node status` there"
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True, eq=False)
@@ -277,7 +275,7 @@ class MetadataServer:
                 self._changed = trio.Event()
             self._seen = state
 
-    async def _finish(self, steps: Generator[None, None, T]) -> T:
+    async def _finish[T](self, steps: Generator[None, None, T]) -> T:
         ends_at = trio.current_time() + SLICE
         while True:
             try:

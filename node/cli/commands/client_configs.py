@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -25,12 +25,11 @@ lazy from node.compose.syntax import parse_plain_yaml, render_yaml
 lazy from node.store.files import write_private
 
 Json = dict[str, Any]
-F = TypeVar("F", bound=Callable[..., Any])
 _LISTS = ("clusters", "users", "contexts")
 _TLS_FILES = ("ca.pem", "cert.pem", "key.pem")
 
 
-def _options(where: str) -> Callable[[F], F]:
+def _options[F: Callable[..., Any]](where: str) -> Callable[[F], F]:
     install = click.option("--install", is_flag=True, help=f"Add it to {where}, instead of printing it.")
     name = click.option("--name", help="Name of the context.  Default: corral-ENVIRONMENT.")
     replace = click.option("--replace", is_flag=True, help="With --install: replace a context of this name.")

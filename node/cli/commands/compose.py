@@ -7,7 +7,7 @@ import json
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import msgspec
@@ -42,8 +42,6 @@ from node.compose.write import merged_config
 from node.config import VERSION
 from node.state.rules.configs import MAX_SCALE
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 HINTS = {
     "cp": "cp STACK/SERVICE:PATH .",
     "images": "image ls",
@@ -65,7 +63,7 @@ def _shared_options[F: Callable[..., Any]](func: F) -> F:
     )
 
 
-def _batch_options(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
+def _batch_options[F: Callable[..., Any]](batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
     """Add --batch-size and --interval with these defaults; None leaves the value to the compose files."""
     size = click.option(
         "--batch-size",

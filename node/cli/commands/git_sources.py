@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -15,8 +15,6 @@ from node.cli.options import all_options, connection_options, list_options, outp
 from node.cli.output import Column, clean, render_moment
 from node.cli.passwords import read_password
 from node.cli.session import ApiSession, Json, pass_session
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 WAIT_TIMEOUT = 3600.0
 """Seconds to wait without new output. It is the cluster's own limit, since a step of a build may be silent."""
@@ -32,7 +30,7 @@ COLUMNS = (
 _stack = click.argument("stack", shell_complete=complete_names("stack"))
 
 
-def source_options() -> Callable[[F], F]:
+def source_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Return a decorator that adds the options which describe a git source; `source_body` reads them."""
     return all_options([
         click.option("--git", metavar="URL", help="Repository to follow: https://… or git@HOST:PATH."),

@@ -13,7 +13,7 @@ from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import F, all_options, connection_options, follow_options, list_options, output_options
+from node.cli.options import all_options, connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, clean, parse_span, render_moment, render_span
 from node.cli.session import ApiSession, pass_session
 from node.cli.settings import WAIT_TIMEOUT
@@ -21,7 +21,7 @@ from node.cli.settings import WAIT_TIMEOUT
 Json = dict[str, Any]
 
 
-def schedule_options() -> Callable[[F], F]:
+def schedule_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Add --schedule, --timezone and --run-timeout."""
     return all_options(
         [

@@ -7,7 +7,6 @@ the services that it links to. Services are updated one by one; the affected ali
 from collections import deque
 from collections.abc import Callable, Iterator
 from math import inf
-from typing import TypeVar
 
 from dns.frozenmap import Mutation
 from dns.zone import DEFAULT_DOMAIN, MAX_TARGETS, Aname, Record, is_name
@@ -20,10 +19,8 @@ WORK_PER_STEP = 1000
 MAX_FOLLOWED = MAX_LINKS
 """Maximum number of links followed to resolve an alias service, including those of nested aliases."""
 
-K = TypeVar("K")
 
-
-class Groups(dict[K, dict[int, None]]):
+class Groups[K](dict[K, dict[int, None]]):
     """A multimap from a key to a set of row ids.
 
     The sets are stored as dicts, because the garbage collector would scan real sets, and there may be as many ids as

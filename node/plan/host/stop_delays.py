@@ -2,13 +2,10 @@
 
 from dataclasses import replace
 from functools import cached_property
-from typing import TypeVar
 
 from node.model import Container, State
 from node.plan.host.agent_steps import DNS_DRAIN_DELAY, Restart, Stop
 from node.plan.host.names import is_preferred
-
-Step = TypeVar("Step")
 
 STOP_OVERDUE_MS = 5_000
 """A stop normally waits for DNS caches to expire, but not if it was requested longer ago than this.
@@ -29,7 +26,7 @@ class StopDelays:
         rows = self._state.containers.values()
         return frozenset(row.service_id for row in rows if row.service_id is not None and is_preferred(row))
 
-    def delay(self, step: Step, row: Container, now: int) -> Step:
+    def delay[Step](self, step: Step, row: Container, now: int) -> Step:
         """Delay a stop or restart until clients have forgotten the address, if the service has other containers."""
         left_long_ago = row.since is not None and now - row.since > STOP_OVERDUE_MS
         if isinstance(step, Stop | Restart) and not left_long_ago and row.service_id in self.services:

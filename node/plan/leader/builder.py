@@ -7,7 +7,6 @@ ports and name count as taken. A *slot* is a container's number within its servi
 from collections import Counter
 from collections.abc import Collection, Mapping
 from random import Random
-from types import MappingProxyType
 
 import msgspec
 
@@ -75,7 +74,7 @@ class PlanBuilder:
         moves: MoveBudget | None = None,
         *,
         lost: Collection[NodeId] = (),
-        dead_for: Mapping[NodeId, float] = MappingProxyType({}),
+        dead_for: Mapping[NodeId, float] = frozendict(),
     ) -> None:
         """Start an empty plan for `state` at `now`, in milliseconds since the epoch.
 

@@ -6,7 +6,6 @@ Each request uses its own connection and HTTP/1.0, so a response is not chunked 
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -20,8 +19,6 @@ TIMEOUT = 10.0
 MAX_RESPONSE_BYTES = 8 * 1024 * 1024
 AS_CORRAL = {"X-Remote-User": "system:corral", "X-Remote-Group": "system:masters"}
 """Front-proxy headers that authenticate the daemon to the apiserver; human users' names begin with `corral:`."""
-
-_T = TypeVar("_T")
 
 
 class StatusError(OrchestratorError):
@@ -45,16 +42,16 @@ class JsonClient:
     connect: Callable[[], AbstractAsyncContextManager[Connection]]
     headers: Mapping[str, str] = field(default_factory=dict)
 
-    async def call(
+    async def call[T](
         self,
         method: str,
         path: str,
         body: object = None,
         *,
-        into: type[_T],
+        into: type[T],
         headers: Mapping[str, str] | None = None,
         timeout: float = TIMEOUT,
-    ) -> _T:
+    ) -> T:
         """Send a request and decode the response as `into` (`msgspec.Raw` accepts any). Raises StatusError."""
         with trio.move_on_after(timeout):
             async with self.open(method, path, body, headers=headers) as response:

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import TypeVar
 
 from node.capabilities.orchestrators.keeper import Keeper, KeeperDependencies
 from node.capabilities.orchestrators.kubernetes.authorities import open_authorities
@@ -19,8 +18,6 @@ from node.network.overlay.overlay import FAILURES
 from node.ports import Connection, EngineError, OrchestratorError
 
 PAUSE_IMAGE = "pause:3.10.1"
-
-_T = TypeVar("_T")
 
 
 class KubernetesKeeper:
@@ -111,9 +108,9 @@ class KubernetesKeeper:
         keep = partial(self._worker.keep_running, host, state.cluster.overlay_network, image, finder.target)
         return await self._run_blocking(keep) or ("" if finder.is_ready else "waits for an apiserver")
 
-    async def _run_blocking(self, work: Callable[[], _T]) -> _T:
+    async def _run_blocking[T](self, work: Callable[[], T]) -> T:
         try:
-            done: _T = await self._outside.offload(work)
+            done: T = await self._outside.offload(work)
         except FAILURES as error:
             raise OrchestratorError(f"this host cannot be set up for Kubernetes: {error}") from None
         return done
