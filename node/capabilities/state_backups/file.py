@@ -1,17 +1,19 @@
 """The file of a backup: a readable header, the encrypted contents, and a checksum.  No I/O, but slow: use a thread.
 
-    corral-backup 1 LF   header, as JSON   LF   encrypted file key   chunks   SHA-256 of all before it
+    corral-backup 2 LF   header, as JSON   LF   encrypted file key   chunks   SHA-256 of all before it
 
 A random file key encrypts the chunks, and is itself encrypted to an X25519 public key, the recipient.  With a
 passphrase, the recipient's key pair is derived from it.  The checksum tells damage from a wrong key, and needs no key.
 The file key is bound to the header and each chunk to its position, so a new checksum hides no change.
-protocol.seal has the ciphers.
+protocol.seal has the ciphers.  The contents are compressed with Zstandard; in format 1, which is still read, with zlib.
 """
 
 import base64
 import hashlib
 import unicodedata
 import zlib
+from collections.abc import Callable
+from compression import zstd
 from random import Random
 
 import msgspec
@@ -30,7 +32,12 @@ from protocol.seal import (
     seal_stored,
 )
 
-MAGIC, FORMAT = b"corral-backup ", b"1"
+MAGIC, FORMAT = b"corral-backup ", b"2"
+_DECOMPRESSORS: dict[bytes, Callable[[bytes], bytes]] = {
+    MAGIC + b"1\n": zlib.decompress,
+    MAGIC + b"2\n": zstd.decompress,
+}
+"""By the first line of a file."""
 PUBLIC, PRIVATE = "corral-recipient-", "corral-private-key-"
 """The prefixes of the text forms of a public key and a private key."""
 SALT_BYTES, CHECK_BYTES, SUM_BYTES = 16, 4, 32
@@ -159,7 +166,7 @@ def encode_backup(header: BackupHeader, contents: BackupContents, rng: Random) -
     """Encrypt a backup to `header.recipient` and return the file's bytes. `rng` must be a SystemRandom."""
     head, key = MAGIC + FORMAT + b"\n" + msgspec.json.encode(header) + b"\n", rng.randbytes(KEY_BYTES)
     parts = [head, seal_text(read_recipient(header.recipient).public, key, _purpose(head), rng)]
-    chunks = _cut(zlib.compress(msgspec.msgpack.encode(contents), 1), MAX_STORED_BYTES)
+    chunks = _cut(zstd.compress(msgspec.msgpack.encode(contents)), MAX_STORED_BYTES)
     for number, chunk in enumerate(chunks):
         parts.append(
             seal_stored(key, chunk, nonce=rng.randbytes(NONCE_BYTES), context=b"%d/%d" % (number, len(chunks)))
@@ -184,8 +191,9 @@ def decode_backup(data: bytes, private: bytes) -> BackupContents:
     try:
         key = open_sealed(private, body[:box_bytes], context=_purpose(head).encode())
         plain = [open_stored((key,), each, context=b"%d/%d" % (at, len(chunks))) for at, each in enumerate(chunks)]
-        return msgspec.msgpack.decode(zlib.decompress(b"".join(plain)), type=BackupContents)
-    except AuthenticityError, zlib.error:
+        decompress = _DECOMPRESSORS[head[: head.index(b"\n") + 1]]
+        return msgspec.msgpack.decode(decompress(b"".join(plain)), type=BackupContents)
+    except AuthenticityError, zlib.error, zstd.ZstdError:
         raise BackupError("the file was changed after it was made") from None
     except msgspec.MsgspecError:
         raise BackupError(f"release {header.version} has made it, and this one cannot read it") from None
@@ -195,7 +203,7 @@ def _split(data: bytes) -> tuple[BackupHeader, bytes, bytes]:
     """Return the header, the bytes up to its end, and the encrypted ones."""
     if not data.startswith(MAGIC):
         raise BackupError("it is no backup of Corral")
-    if not data.startswith(MAGIC + FORMAT + b"\n"):
+    if not data.startswith(tuple(_DECOMPRESSORS)):
         raise BackupError("it is damaged, or has the format of a later release")
     if hashlib.sha256(memoryview(data)[:-SUM_BYTES]).digest() != data[-SUM_BYTES:]:
         raise BackupError("it is damaged or cut short: its checksum is wrong")

@@ -79,7 +79,12 @@ def test_other_key_and_later_format_are_named() -> None:
     with pytest.raises(BackupError, match=f"not that of {RECIPIENT}"):
         decode_backup(SMALL, generate_key_pair(Random(9))[0])
     with pytest.raises(BackupError, match="later release"):
-        read_header(summed(SMALL[:-SUM_BYTES].replace(b"backup 1", b"backup 2")))
+        read_header(summed(SMALL[:-SUM_BYTES].replace(b"backup 2", b"backup 3")))
+
+
+def test_file_does_not_pass_for_one_of_the_earlier_format() -> None:
+    with pytest.raises(BackupError, match="was changed"):
+        decode_backup(summed(SMALL[:-SUM_BYTES].replace(b"backup 2", b"backup 1")), PRIVATE)
 
 
 def test_key_with_a_typing_error_or_of_the_wrong_kind_is_refused() -> None:
