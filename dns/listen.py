@@ -211,8 +211,7 @@ def bind_socket(kind: socket.SocketKind, address: Address, *, any_free: bool) ->
     try:
         sock.setblocking(False)
         if any_free:
-            # IP_FREEBIND (ip(7)); `socket` has no name for it before 3.13.
-            sock.setsockopt(socket.IPPROTO_IP, 15, 1)
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_FREEBIND, 1)
         if kind == socket.SOCK_DGRAM:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
         else:

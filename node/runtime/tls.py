@@ -5,12 +5,12 @@ from pathlib import Path
 
 
 def client_context(authority: str | None = None, *, path: Path | None = None) -> ssl.SSLContext:
-    """Return a context that verifies a server's certificate and name, in the same way on every Python.
+    """Return a context that verifies a server's certificate and name.
 
     It trusts the CAs in the PEM text `authority`, or those in the file or folder `path`, or else the host's. As with
-    curl, such a CA may be an intermediate one, and may lack extensions that RFC 5280 asks for: from 3.13 on, Python by
-    default refuses a CA from a plain `openssl req -x509`. Raises ssl.SSLError, OSError, TypeError or ValueError if the
-    CAs cannot be read.
+    curl, such a CA may be an intermediate one, and may lack extensions that RFC 5280 asks for: Python's default refuses
+    a CA from a plain `openssl req -x509`. Raises ssl.SSLError, OSError, TypeError or ValueError if the CAs cannot be
+    read.
     """
     if path is not None and path.is_dir():
         context = ssl.create_default_context(capath=path)

@@ -7,9 +7,9 @@ Only today's format is read and written here; node.migrations converts earlier o
 """
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from io import BytesIO
-from itertools import islice
+from itertools import batched
 from typing import Any, get_type_hints
 from zlib import crc32
 
@@ -64,19 +64,13 @@ def _encode(state: State) -> Iterator[bytes]:
             yield _encoder.encode(value)
             continue
         yield _header(len(value), 0x80, 0xDE)
-        for piece in _batched(value.items()):
+        for piece in batched(value.items(), PER_PIECE, strict=False):
             yield _encoder.encode(dict(piece))[len(_header(len(piece), 0x80, 0xDE)) :]
 
 
 def _is_default(field: msgspec.structs.FieldInfo, state: State) -> bool:
     value = getattr(state, field.name)
     return value == field.default if field.default_factory is msgspec.NODEFAULT else not value
-
-
-def _batched(items: Iterable[Any]) -> Iterator[list[Any]]:
-    rest = iter(items)
-    while piece := list(islice(rest, PER_PIECE)):
-        yield piece
 
 
 def _header(count: int, few: int, many: int) -> bytes:
@@ -191,7 +185,7 @@ def state_digest(state: State) -> str:
     for table in TABLES:
         rows = getattr(state, table)
         digest.update(_header(len(rows), 0x90, 0xDC))
-        for piece in _batched(sorted(rows)):
+        for piece in batched(sorted(rows), PER_PIECE, strict=False):
             encoded = _canonical.encode([astuple(rows[row_id]) for row_id in piece])
             digest.update(encoded[len(_header(len(piece), 0x90, 0xDC)) :])
     return f"{DIGEST_FORMAT}:{digest.hexdigest()}"

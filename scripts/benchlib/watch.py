@@ -3,7 +3,6 @@
 The sockets live in the networks of containers, one on each host, so one thread of this process asks all of them.
 """
 
-import ctypes
 import os
 import select
 import socket
@@ -18,7 +17,6 @@ STEP = 0.02
 SERVER = ("169.254.169.250", 53)
 HEADER_BYTES = 12
 NOERROR, NXDOMAIN = 0, 3
-_CLONE_NEWNET = 0x40000000
 _ID_LIMIT = 1 << 16
 
 
@@ -57,8 +55,7 @@ def run_inside[T](network: Path, work: Callable[[], T]) -> T:
 def enter(network: Path) -> None:
     """Move this thread into a network."""
     with network.open() as namespace:
-        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        os.setns(namespace, os.CLONE_NEWNET)
 
 
 def make_question(number: int, name: str) -> bytes:

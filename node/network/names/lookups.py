@@ -4,7 +4,6 @@ A query for a container on another host is forwarded over the peer link.  Change
 container.
 """
 
-import ctypes
 import os
 import socket
 from collections.abc import Callable
@@ -39,7 +38,6 @@ TRY_TIMEOUT = 3.0
 """Seconds to wait for the answer of one DNS server."""
 LOOKUP_TIMEOUT = MAX_SERVERS * TRY_TIMEOUT + 2.0
 MAX_ANSWER_BYTES = 4096
-CLONE_NEWNET = 0x40000000
 
 
 LOOKUP = Rpc(
@@ -151,11 +149,9 @@ def open_socket_in(pid: int, server: Address, dial: Dial = dial_loopback) -> soc
 def _open_in(pid: int, server: Address, dial: Dial) -> socket.socket:
     descriptor = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        # setns(2); `os` has it from Python 3.12 on.  The host's own network needs no rights.
-        is_own = os.fstat(descriptor).st_ino == os.stat("/proc/thread-self/ns/net").st_ino
-        if not is_own and ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number))
+        # The host's own network needs no rights.
+        if os.fstat(descriptor).st_ino != os.stat("/proc/thread-self/ns/net").st_ino:
+            os.setns(descriptor, os.CLONE_NEWNET)
     finally:
         os.close(descriptor)
     return dial(server, socket.SOCK_DGRAM)

@@ -19,8 +19,6 @@ from node.plan.host.bridge_rules import BridgeLink, BridgeRules, render_tables
 from node.plan.host.overlay_rules import BRIDGE_TABLE, digest
 from node.state.rules.published import METADATA_PORT
 
-IP_FREEBIND = 15
-"""ip(7); `socket` has no name for it before Python 3.13."""
 NUD_NOARP, NTF_MASTER, NTF_STICKY = 0x40, 0x04, 0x40
 """From linux/neighbour.h: a static entry, in the bridge's table, that never moves to another port."""
 STAMP = "stamp"
@@ -45,7 +43,7 @@ class KernelBridge:
         sock = trio.socket.socket()
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_FREEBIND, 1)
             await sock.bind((NAMESERVER_ADDRESS, METADATA_PORT))
             sock.listen(socket.SOMAXCONN)
         except BaseException:

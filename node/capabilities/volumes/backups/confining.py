@@ -17,7 +17,6 @@ from node.installation.container import HOST_ROOT
 _OPEN_TREE, _MOUNT_SETATTR = 428, 442
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE, _OPEN_TREE_CLONE = -100, 0x1000, 0x8000, 1
 _RDONLY, _NODEV, _NOSYMFOLLOW, _MS_PRIVATE = 0x1, 0x4, 0x200000, 0x40000
-_CLONE_FS, _CLONE_NEWNS = 0x200, 0x20000
 
 
 def open_without_links(folder: Path, root: Path = HOST_ROOT, *, is_writable: bool = False) -> int:
@@ -34,10 +33,9 @@ def open_without_links(folder: Path, root: Path = HOST_ROOT, *, is_writable: boo
 
 def _open_view_of_host(folder: Path, root: Path, is_writable: bool) -> int:
     """Enter the host's mount namespace and open the view there: only mounts of the own namespace can be cloned."""
-    libc = ctypes.CDLL(None, use_errno=True)
     with (root.parent / "ns/mnt").open("rb") as namespace:
-        _checked(libc.unshare(_CLONE_FS))
-        _checked(libc.setns(namespace.fileno(), _CLONE_NEWNS))
+        os.unshare(os.CLONE_FS)
+        os.setns(namespace, os.CLONE_NEWNS)
     return _open_view("/" / folder.relative_to(root), is_writable)
 
 
@@ -55,10 +53,7 @@ def _open_view(folder: Path, is_writable: bool) -> int:
 
 def _call(*words: int | bytes) -> int:
     arguments = (ctypes.c_long(each) if isinstance(each, int) else each for each in words)
-    return _checked(ctypes.CDLL(None, use_errno=True).syscall(*arguments))
-
-
-def _checked(result: int) -> int:
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(*arguments)
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return result
