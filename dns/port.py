@@ -31,8 +31,8 @@ from dns.messages import (
     decode_length,
     encode_frame,
 )
-from dns.responder import Responder
 from dns.zone import GapError, ZoneChange, ZoneUpdater
+lazy from dns.responder import Responder
 
 MAX_CONNECTIONS = 8
 """Most open control connections; one more closes the oldest connection that is not the publisher's."""

@@ -17,7 +17,6 @@ from node.api.calls.context import CHALLENGE
 from node.api.calls.plain_http import redirect_to_tls, refuse_plain_http
 from node.api.routes import make_routes
 from node.api.sockets.feed import Feed
-from node.api.sockets.proxying import ContainerProxy
 from node.api.sockets.socket_routes import SocketRoute, SocketRoutes, find_socket
 from node.api.sockets.streaming import stream_routes
 from node.api.sockets.subscribe import subscribe_handler
@@ -34,6 +33,7 @@ from node.parts import Part
 from node.peers.streams import Streams
 from node.state.traffic.proxies import visitor_address
 lazy from node.api.sockets.orchestrator_proxy import OrchestratorProxy
+lazy from node.api.sockets.proxying import ContainerProxy
 lazy from node.auth.client_certificates import issuer_pem
 
 _KEYS_ONLY = "this address takes only the CATTLE_ACCESS_KEY and CATTLE_SECRET_KEY of a container that is to run"

@@ -19,8 +19,8 @@ from node.capabilities.monitoring.problem_reporter import ProblemReporter, Targe
 from node.capabilities.monitoring.usage import HostUsageCache
 from node.capabilities.monitoring.usage_history import UsageHistory
 from node.network.names.lookups import Lookups
-from node.network.names.self_check import check_dns_server, query_over_udp
 from protocol.join import Finding
+lazy from node.network.names.self_check import check_dns_server, query_over_udp
 
 
 class MonitoringParts:

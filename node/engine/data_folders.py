@@ -1,11 +1,11 @@
 """The folders in which Docker keeps its data, each of which may be on a disk of its own.  All functions block."""
 
 import shutil
-import tomllib
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+lazy import tomllib
 
 from node.engine.image_identity import has_containerd_store
 from node.installation.container import on_host

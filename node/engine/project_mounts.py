@@ -23,7 +23,6 @@ import msgspec
 
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
-from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, read_record, sync_tree
 from node.installation.container import on_host
 from node.model import LaunchConfig, SecretMount
 from node.model.file_trees import FILES_KEPT, MAGIC, NOT_UPDATED, OTHER_VERSION, PAYLOAD_NAME, TreeEntry
@@ -32,6 +31,7 @@ from node.ports import EngineError
 from node.state.resources.volumes import mounts_with_targets
 from node.store.files import write_private
 from protocol.seal import content_cipher
+lazy from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, read_record, sync_tree
 
 _FILE, _LINK, _STAGING, _PLAN = "file", "corral-file", "corral-staging", "plan"
 

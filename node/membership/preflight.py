@@ -16,8 +16,6 @@ import msgspec
 import trio
 
 from dns.control import ControlClient, ControlError
-from dns.listen import bind_socket
-from dns.upstream import parse_server
 from node.membership.host_support import check_capabilities
 from node.membership.probes import PortProbeResult, probe_path_mtu, probe_tcp, probe_udp
 from node.plan.host.firewall_advice import CONTROL_PORTS, Firewall, describe_firewall, ports_for
@@ -26,6 +24,8 @@ from node.runtime.logs import describe_error
 from node.sizes import render_size
 from protocol.admission import check_docker, check_firewall, check_overlay, check_range
 from protocol.join import Finding, JoinFacts, KernelFeatures
+lazy from dns.listen import bind_socket
+lazy from dns.upstream import parse_server
 lazy from node.model import Host
 lazy from protocol.pki import Certificate
 

@@ -24,7 +24,13 @@ from node.api.definitions.definition import Action, Creation, Deferred, Definiti
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
 from node.api.definitions.stacks import environment_for_new
 from node.api.derived.processes import start_states
-from node.capabilities.domains.certificates import (
+from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
+from node.http.server.errors import ApiError
+from node.model import Certificate, SealedSecret
+from node.model.secret_purposes import certificate_purpose
+from node.state.traffic.balancers import why_in_use
+from node.state.traffic.certificates import names_served_with
+lazy from node.capabilities.domains.certificates import (
     BadCertificate,
     check_chain,
     check_pair,
@@ -33,12 +39,6 @@ from node.capabilities.domains.certificates import (
     warnings_of,
     why_unfit,
 )
-from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
-from node.http.server.errors import ApiError
-from node.model import Certificate, SealedSecret
-from node.model.secret_purposes import certificate_purpose
-from node.state.traffic.balancers import why_in_use
-from node.state.traffic.certificates import names_served_with
 
 NO_KEY = "its key is gone with the last host that could read it: set key again"
 """The message shown on a certificate whose encrypted private key no host can decrypt any more."""

@@ -4,8 +4,8 @@ node.compose.write generates them from the current state, not from the files tha
 """
 
 import io
-import zipfile
 from functools import partial
+lazy import zipfile
 
 from msgspec.structs import replace
 

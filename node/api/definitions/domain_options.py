@@ -7,13 +7,13 @@ from node.api.calls.password_hashes import only_reads
 from node.api.definitions.definition import Definition, Input, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.auth.passwords import hash_for_haproxy
-from node.capabilities.domains.certificates import why_unfit
 from node.http.server.errors import ApiError
 from node.model import Domain, LaunchConfig, Service, State
 from node.state.rules.domains import MAX_RANGES, MAX_USERS, route_of
 from node.state.traffic.certificates import certificates_by_name
 from node.state.traffic.domain_edits import inherit_options
 from node.state.traffic.domains import format_options, parse_domain, with_options, without_hashes
+lazy from node.capabilities.domains.certificates import why_unfit
 
 DOMAIN_OPTIONS = Definition(
     id="domainOptions",

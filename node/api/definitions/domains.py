@@ -13,7 +13,6 @@ from node.api.definitions.common import TRANSITION_FIELDS
 from node.api.definitions.definition import Action, Definition, File, Input, Relationship, Values, define
 from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
-from node.capabilities.domains.certificates import describe, why_unfit
 from node.capabilities.domains.plan import WILDCARD_ADVICE, name_free_at
 from node.commands import RenewDomainCertificate
 from node.http.server.errors import ApiError
@@ -21,6 +20,7 @@ from node.model import Certificate, DomainCertificate
 from node.state.rules.domains import is_wildcard
 from node.state.traffic.certificates import is_public, issuer_of
 from node.state.traffic.domains import DomainSource, domain_url, format_options, without_hashes
+lazy from node.capabilities.domains.certificates import describe, why_unfit
 
 
 def _certificate_values(row: DomainCertificate | None) -> Values:

@@ -8,7 +8,7 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import may_see_owned
 from node.api.definitions.definition import Definition, Values, define
 from node.api.definitions.field_flags import NULLABLE
-from node.api.derived.histories import API_TYPES, HistoryEventRow, containers_of, describe, events_of
+lazy from node.api.derived.histories import API_TYPES, HistoryEventRow, containers_of, describe, events_of
 
 
 def _find(call: Call, text: str) -> HistoryEventRow | None:

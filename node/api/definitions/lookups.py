@@ -5,7 +5,6 @@ import binascii
 
 import msgspec
 
-from dns.foreign import answered_addresses
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, REQUIRED
@@ -15,6 +14,7 @@ from node.plan.host.isolation import NetworkPolicy, has_isolated_stacks
 from node.plan.host.lookup import MAX_QUERY_BYTES, Lookup, LookupFailed
 from node.plan.host.names import address_of
 from node.runtime.checkpoints import off_loop
+lazy from dns.foreign import answered_addresses
 
 _TRIES = "the servers that were asked, in order: `server`, `milliseconds`, and `answer` in base64 or `error`"
 

@@ -12,7 +12,6 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.api.definitions.state_backups import check_backup_setting
 from node.auth import password_rule
 from node.capabilities.alerts import plan as alerts
-from node.capabilities.domains.certificates import BadCertificate, describe
 from node.capabilities.state_backups import plan as backups
 from node.commands import SetSetting
 from node.http.server.errors import ApiError
@@ -29,6 +28,7 @@ from node.state.tables.accounts import ACCESS_MODE_SETTING, PROVIDER_SETTING, SE
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
 from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL_SETTING, LETS_ENCRYPT, OFF
 from node.state.traffic.proxies import PROXIES_SETTING, parse_proxies
+lazy from node.capabilities.domains.certificates import BadCertificate, describe
 
 PLATFORMS = ("linux", "darwin", "windows")
 """The platforms of rancher-compose, as in the names of settings and in the paths of downloads."""

@@ -35,7 +35,6 @@ from node.api.derived.rows import (
     volumes_of_host,
     volumes_on,
 )
-from node.api.derived.volume_users import VolumeUser, copy_status, prepare_users, users_of
 from node.capabilities.volumes.plan.backups import last_backups
 from node.commands import ForgetVolume
 from node.http.server.errors import ApiError
@@ -44,6 +43,7 @@ from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
 from node.state.resources.volume_claims import VolumeClaim, blocking_claim
 from node.state.resources.volumes import is_folder
+lazy from node.api.derived.volume_users import VolumeUser, copy_status, prepare_users, users_of
 
 MAX_USERS = 100
 """Most services and containers listed in a volume's `usedBy`."""

@@ -4,10 +4,10 @@ scripts/build builds these files from `node/web/src`. They are public; all data 
 permissions.
 """
 
-import gzip
 import re
 from functools import lru_cache
 from pathlib import Path
+lazy import gzip
 
 from node.api.calls.browser import wants_html
 from node.api.resources.parse import parse_params

@@ -5,7 +5,6 @@ A *row* is a record of the cluster state, a `Definition` describes an API type, 
 environment, and a request under `/v1/projects/ID` is in that project's *scope*.
 """
 
-import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache, partial
@@ -13,6 +12,7 @@ from hashlib import blake2b
 from io import BytesIO
 from typing import Any, cast
 from weakref import WeakSet
+lazy import difflib
 
 import msgspec
 

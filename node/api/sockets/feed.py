@@ -19,12 +19,12 @@ import trio
 
 from node.api.calls.call import Call
 from node.api.resources.output import MAX_RESPONSE_BYTES, ResourceWriter, embed, is_visible, render
-from node.api.sockets.affected import ChangedResource, Key, affected_resources, diff_states, find_gone
 from node.http.server.errors import ApiError
 from node.model import Change, State, Table
 from node.parts import Part
 from node.runtime.checkpoints import with_checkpoints
 from protocol.ids import Index, NodeId
+lazy from node.api.sockets.affected import ChangedResource, Key, affected_resources, diff_states, find_gone
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,6 @@ from node.api.calls.call import Call
 from node.api.definitions import BY_PATH
 from node.api.resources.listing import Params
 from node.api.resources.output import chosen_fields
-from node.api.sockets.affected import event_types
 from node.api.sockets.feed import CHANGE, Feed, Subscriber, Subscription
 from node.api.sockets.socket_routes import SocketHandler
 from node.http.server.errors import ApiError
@@ -20,6 +19,7 @@ from node.http.server.websocket import TRY_AGAIN, Socket
 from node.model import host_of_node
 from node.ports import Replica
 from protocol.ids import Index, NodeId
+lazy from node.api.sockets.affected import event_types
 
 PING_INTERVAL = 5.0
 """Seconds between two pings to a subscriber."""

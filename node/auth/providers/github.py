@@ -10,7 +10,8 @@ from urllib.parse import quote
 
 import msgspec
 
-from node.auth.providers.oauth import (
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
+lazy from node.auth.providers.oauth import (
     OAuthClient,
     OAuthResponse,
     Tokens,
@@ -20,7 +21,6 @@ from node.auth.providers.oauth import (
     is_on_loopback,
     is_origin,
 )
-from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
 
 USER, ORGANISATION, TEAM = "github_user", "github_org", "github_team"
 """The values of `ProviderIdentity.type` for this provider."""

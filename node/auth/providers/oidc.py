@@ -13,15 +13,6 @@ from urllib.parse import quote_plus
 import msgspec
 lazy import jwt
 
-from node.auth.providers.oauth import (
-    MAX_NAME,
-    OAuthClient,
-    Tokens,
-    authorization_url,
-    check_site_url,
-    code_grant,
-    is_on_loopback,
-)
 from node.auth.providers.provider import (
     ClientRefusedError,
     LoginRefused,
@@ -29,6 +20,15 @@ from node.auth.providers.provider import (
     ProviderIdentity,
     ProviderUser,
     Redirect,
+)
+lazy from node.auth.providers.oauth import (
+    MAX_NAME,
+    OAuthClient,
+    Tokens,
+    authorization_url,
+    check_site_url,
+    code_grant,
+    is_on_loopback,
 )
 
 USER, GROUP = "oidc_user", "oidc_group"

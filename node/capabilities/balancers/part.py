@@ -35,6 +35,7 @@ lazy from node.capabilities.balancers.plan.targets import TargetFinder
 # A dataclass evaluates its annotations, which would load a lazy import; an alias defers that.
 type _Haproxy = Haproxy
 type _Ipv6Handover = Ipv6Handover
+type _TargetFinder = TargetFinder
 
 DEBOUNCE_DELAY = 0.01
 """Seconds that `Balancers.run` waits after a wakeup, so that a burst of changes causes a single pass."""
@@ -85,7 +86,7 @@ class Balancers:
     offload: Offload = trio.to_thread.run_sync
     wakeup: Wakeup = field(default_factory=Wakeup)
     _own: dict[str, _OwnBalancer] = field(default_factory=dict)
-    _finder: TargetFinder | None = None
+    _finder: _TargetFinder | None = None
     _services: tuple[Mapping[int, Service], bool] = ({}, False)
     """The last table that was searched, and whether it has a balancer."""
     _kept: set[str] | None = None

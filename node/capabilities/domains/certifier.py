@@ -14,9 +14,7 @@ import msgspec
 import trio
 
 from node.capabilities.domains import plan as plan
-from node.capabilities.domains.acme import keys
 from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome, DnsChallenge, RenewalQuery
-from node.capabilities.domains.certificates import BadCertificate, describe
 from node.capabilities.domains.plan import CertificateDuty
 from node.commands import (
     AddDomainIssuer,
@@ -45,6 +43,8 @@ from node.state.traffic.certificates import (
 )
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
+lazy from node.capabilities.domains.acme import keys
+lazy from node.capabilities.domains.certificates import BadCertificate, describe
 
 MAX_POLL_INTERVAL = 60.0
 """Longest time between two passes of the certifier's loop, in seconds."""

@@ -18,8 +18,6 @@ import trio
 from dns.zone import NAMESERVER_ADDRESS
 from node.auth.container_keys import derive_secret
 from node.capabilities.keys.secret_values import expand_metadata
-from node.capabilities.metadata import plan as metadata
-from node.capabilities.metadata.plan import VERSIONS, Inventory, MetadataTree
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import KIB, HttpLimits, Request, Response
 from node.http.server.routing import PathRoute, Routes
@@ -34,6 +32,8 @@ from node.runtime.turns import BurstLimiter
 from node.runtime.wakeup import Wakeup
 from node.state.rules.published import METADATA_PORT
 from protocol.ids import NodeId
+lazy from node.capabilities.metadata import plan as metadata
+lazy from node.capabilities.metadata.plan import VERSIONS, Inventory, MetadataTree
 
 MIB = 1024 * KIB
 LIMITS = HttpLimits(

@@ -11,7 +11,6 @@ import msgspec
 import trio
 
 from node.capabilities.monitoring.doctor import LINK, Doctor, PairFindings, list_findings
-from node.capabilities.monitoring.plan.examination import LocatedFinding, Row, fold, locate, plan_pairs, row_of
 from node.model import Host
 from node.parts import Part
 from node.peers.rpc import RequestFailedError, Rpc, fan_out, msgpack_codec
@@ -19,6 +18,7 @@ from node.runtime.logs import describe_error
 from protocol.ids import NodeId
 from protocol.join import Finding
 from protocol.messages import Kind
+lazy from node.capabilities.monitoring.plan.examination import LocatedFinding, Row, fold, locate, plan_pairs, row_of
 
 HOSTS_AT_ONCE = 64
 MAX_PEERS = 50

@@ -12,13 +12,13 @@ import trio
 
 from dns.control import LISTEN
 from node.model import Container, Host, State
-from node.network.names.self_check import check_dns_server
 from node.plan.host.bridge_frames import pick_probe_address
 from node.plan.host.firewall_advice import Firewall, advise_bridge
 from node.plan.host.overlay_model import TUNNELS
 from node.runtime.logs import describe_error
 from node.state.rules.networks import NETWORKS_OF_LABEL
 from protocol.join import Finding
+lazy from node.network.names.self_check import check_dns_server
 
 CHECK = "containers"
 """The name under which the reachability check appears in the report."""

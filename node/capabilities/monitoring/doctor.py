@@ -17,7 +17,6 @@ import trio
 from node.auth.ring import ring_of
 from node.capabilities.monitoring import container_path
 from node.capabilities.monitoring.container_path import ContainerPathChecker
-from node.capabilities.monitoring.plan.examination import TUNNEL
 from node.consensus.driver import Consensus, Transport
 from node.membership.host_support import check_capabilities
 from node.membership.preflight import (
@@ -49,6 +48,7 @@ from protocol.join import Finding, Findings
 from protocol.messages import Kind
 from protocol.pki import certificate_from_pem
 from protocol.probe import derive_probe_key
+lazy from node.capabilities.monitoring.plan.examination import TUNNEL
 
 PROBE_SECONDS = 20.0
 """How long a host keeps answering the probes for one nonce."""

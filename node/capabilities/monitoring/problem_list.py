@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.domains.certificates import BadCertificate, describe
 from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem
 from node.model import State
@@ -14,6 +13,7 @@ from node.runtime.checkpoints import finish
 from protocol.errors import ProtocolError
 from protocol.ids import NodeId
 from protocol.pki import certificate_from_der
+lazy from node.capabilities.domains.certificates import BadCertificate, describe
 
 CACHE_TTL_MS = 10_000
 """How long the list is cached while its inputs are unchanged. It must expire, as some problems depend on the time."""

@@ -15,7 +15,6 @@ import trio
 from msgspec.structs import replace
 
 from node.capabilities.redeploys.plan import RedeployMove, has_redeploy, outcome, plan_redeploy
-from node.capabilities.redeploys.releases import ReleaseStep, give_up, plan_release
 from node.capabilities.redeploys.rollbacks import StackView
 from node.commands import AdvanceRedeploy, AdvanceRelease, SingleCommand
 from node.model import Container, RedeployRequest, RefusedError, Release, Stack
@@ -26,6 +25,7 @@ from node.peers.streams import StreamFailed
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.releases import MAX_LOG_LINE, MAX_LOG_LINES
+lazy from node.capabilities.redeploys.releases import ReleaseStep, give_up, plan_release
 
 BUSY_POLL_INTERVAL = 0.25
 IDLE_INTERVAL = 60.0

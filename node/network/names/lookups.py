@@ -13,8 +13,6 @@ from typing import Protocol
 
 import trio
 
-from dns.foreign import is_answer_to
-from dns.upstream import Address, parse_server
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, host_of_node
 from node.network.dialing import Dial, dial_loopback
@@ -31,6 +29,8 @@ from node.ports import ContainerNetwork, EngineError, HasState
 from node.runtime.logs import describe_error
 from protocol.ids import NodeId
 from protocol.messages import Kind
+lazy from dns.foreign import is_answer_to
+lazy from dns.upstream import Address, parse_server
 
 MAX_SERVERS = 3
 """How many servers of a resolv.conf C libraries ask."""

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from random import SystemRandom
 
 import trio
-from dnslib import DNSHeader, DNSQuestion, DNSRecord
+lazy from dnslib import DNSHeader, DNSQuestion, DNSRecord
 
 from dns.foreign import is_answer_to, rcode_of
 from dns.upstream import parse_server

@@ -16,6 +16,16 @@ def run_in_daemon(code: str) -> str:
     return subprocess.run([sys.executable, "-c", f"{_START}\n{code}"], check=True, capture_output=True).stderr.decode()
 
 
+def test_daemon_loads_nothing_for_features_that_are_not_in_use() -> None:
+    unused = {
+        *("acme", "argon2", "dnslib", "httpx", "jwt", "ldap3", "libcloud", "prometheus_client", "wsproto", "yaml"),
+        *("docker", "pyroute2"),  # A node with containers in memory needs neither.
+        "node.capabilities.balancers.haproxy",
+        "node.capabilities.domains.certificates",
+    }
+    assert run_in_daemon(f"import sys; sys.stderr.write(' '.join({unused} & sys.modules.keys()))") == ""
+
+
 def test_docker_client_decodes_utf8_without_a_detector_or_a_warning() -> None:
     code = """
 import io, sys, node.engine.dockerd, requests

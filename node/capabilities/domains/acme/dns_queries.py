@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 import msgspec
-from dnslib import QTYPE, DNSError, DNSRecord
+lazy from dnslib import QTYPE, DNSError, DNSRecord
 
-from dns.wire import NOERROR, NXDOMAIN
+lazy from dns.wire import NOERROR, NXDOMAIN
 
 QUERY_TIMEOUT = 2.0
 MAX_SERVERS, MAX_CNAMES = 4, 4

@@ -11,7 +11,6 @@ import msgspec
 from msgspec.structs import replace
 
 from node.capabilities.images.plan import find_image_users, needed_references
-from node.capabilities.monitoring.plan.simulation import settle
 from node.capabilities.volumes.plan.backups import last_backups, volumes_in, volumes_of_container
 from node.commands import Batch, DrainHost, MarkHostDown
 from node.model import Container, Host, Service, State, TaskVolume
@@ -28,6 +27,7 @@ from node.state.traffic.certificates import encoded_address
 from node.state.traffic.domains import domains_of
 from node.steps import finish
 from protocol.ids import NodeId
+lazy from node.capabilities.monitoring.plan.simulation import settle
 
 ImpactKind = Literal["quorum", "domain", "data", "image", "no-room", "stays", "moves"]
 """What a forecast can foretell, in display order."""
