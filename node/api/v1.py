@@ -6,7 +6,6 @@ Authenticates before anything else, and converts all errors to the API's format.
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from types import MappingProxyType
 from typing import Any
 
 import msgspec
@@ -359,7 +358,7 @@ class Api:
         urls: Urls,
         role: Role,
         *,
-        query: Mapping[str, str] = MappingProxyType({}),
+        query: Mapping[str, str] = frozendict(),
         client: str = "",
         is_forwarded: bool = False,
     ) -> Call:

@@ -195,11 +195,6 @@ def run_args(args: list[str] | None) -> int:
         # Python flushes again at exit; discard the rest, because the pipe is closed.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return FAILED
-    except RuntimeError as error:
-        # Before release 3.12 Python wraps what is raised while it makes a class, and commands are imported when called.
-        if not isinstance(error.__cause__, KeyboardInterrupt):
-            raise
-        return _say_interrupted()
     except OSError as error:
         CliError(f"{error.strerror or error}", f"{error.filename}" if error.filename else None).show()
         return FAILED

@@ -31,8 +31,6 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     """The X25519 public key with which secrets are encrypted for the host."""
     labels: dict[str, str] = {}
     facts: HostFacts = HostFacts()
-    feature_level: int = 1
-    """The highest feature level (protocol version) that the host supports. Refused if the cluster uses a higher one."""
     counted_token: int | None = None
     """The id of the join token to charge one use to, if any. Refused if the token has no use left."""
     ca_step: int = 0

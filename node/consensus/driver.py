@@ -11,14 +11,12 @@ A generation is one Raft group in the cluster's life. Recovering from a lost quo
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
 from functools import partial
 from random import Random
 
 import trio
 
-from node.commands import AnyCommand, RemoveHost, decode_proposal
-from node.config import FEATURE_LEVEL
+from node.commands import AnyCommand, RemoveHost
 from node.consensus.caught_up import CatchUpTracker
 from node.consensus.clocks import VoterClocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
@@ -31,14 +29,15 @@ from node.consensus.group import GroupProtocols
 from node.consensus.inbox import Inbox
 from node.consensus.keepalives import Keepalives
 from node.consensus.local_replica import LocalReplica
+from node.consensus.log_copies import BackUpLog, LogCopies
 from node.consensus.output_order import durable_before, needs_write, split_sends
 from node.consensus.pause_detector import PauseDetector
 from node.consensus.ports import Storage, StoreFailedError, Transport as Transport
 from node.consensus.proposals import SUBMIT, Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
-from node.consensus.state_machine import StateMachine, split_at_barrier
-from node.migrations.reading import Fold, StoredState, fold_entries
-from node.model import Done, Refused, State
+from node.consensus.state_machine import StateMachine
+from node.migrations.reading import Fold, StoredState
+from node.model import Done, Refused
 from node.parts import Part
 from node.peers.rpc import RpcHandler
 from node.plan.barrier import are_changes_paused, explain_pause, is_before_barrier, may_propose
@@ -50,12 +49,11 @@ from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error
 from node.runtime.notify import notify
 from node.runtime.supervisor import Supervisor
-from node.state import apply_proposals
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
-from protocol.raft.messages import Config, Entry, EntryKind, RaftMessage, unwrap
+from protocol.raft.messages import Config, Entry, RaftMessage, unwrap
 from protocol.raft.vocabulary import (
     DEFAULT_LIMITS,
     ConfigChanged,
@@ -83,12 +81,6 @@ A node makes this backup before it switches to a new generation.
 
 PAUSE_RETRY = 5.0
 """Seconds after which a client should repeat a change that an upgrade has paused."""
-
-BackUpLog = Callable[[str, SavedState, Snapshot], None]
-"""Backs up the old log and state, given what is about to replace them: `recovery-GENERATION` or `format-NUMBER`.
-
-It blocks, and raises StoreFailedError or OSError.
-"""
 
 log = logging.getLogger("corral.consensus")
 
@@ -134,22 +126,12 @@ class Consensus(LocalReplica):
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
         self._storage, self._transport, self._now_ms, self._rng = storage, transport, now_ms, rng
         self._timing, self._limits = timing or Timing(), limits
-        self._offload, self._keep_old = offload, keep_old
         self.crash_loop = crash_loop or CrashLoopGuard()
         self._wake, self._alarm = trio.Event(), DeadlineTimer(self._wake_up)
         self._inbox, self._steps_without_timer = Inbox(), 0
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
         self._calls: list[Callable[[Raft, float], None]] = []
-        self._machine = machine = StateMachine(
-            self.crash_loop,
-            cut=lambda entries: self._group.state_check.cut(entries),
-            on_result=lambda proposal, result: self._proposals.note_applied(proposal, result),
-            on_progress=lambda: self._group.note_applied(),
-            on_installed=lambda state: self._proposals.note_installed(state),
-            offload=offload,
-            fold=fold,
-            before_barrier=self._back_up_before_barrier,
-        )
+        self._machine = machine = self._make_machine(offload, fold)
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self.fence = GenerationFence(self._context.state)
         self._proposals: Proposals = Proposals(
@@ -166,6 +148,7 @@ class Consensus(LocalReplica):
         self._snapshots = Snapshots(
             self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
         )
+        self._copies: LogCopies = LogCopies(self._context, self._snapshots, keep_old)
         self._group: GroupProtocols = GroupProtocols(self._context, offload=offload, make_snapshot=self._snapshots.make)
         self.quotas, self.supervisor = machine.quotas, supervisor or Supervisor()
         """`quotas` tracks how much of the state's size limits is used. `supervisor` runs the background tasks."""
@@ -174,6 +157,18 @@ class Consensus(LocalReplica):
         self._keepalives = Keepalives(self._timing.heartbeat_interval)
         self._stale_since: int | None = None
         self._disk, self._core, self._clocks = DiskFailureTracker(), CoreFailureTracker(), VoterClocks()
+
+    def _make_machine(self, offload: Offload, fold: Fold | None) -> StateMachine:
+        return StateMachine(
+            self.crash_loop,
+            cut=lambda entries: self._group.state_check.cut(entries),
+            on_result=lambda proposal, result: self._proposals.note_applied(proposal, result),
+            on_progress=lambda: self._group.note_applied(),
+            on_installed=lambda state: self._proposals.note_installed(state),
+            offload=offload,
+            fold=fold,
+            before_barrier=lambda: self._copies.before_barrier(),
+        )
 
     @property
     def handlers(self) -> Mapping[Kind, RpcHandler]:
@@ -275,36 +270,7 @@ class Consensus(LocalReplica):
 
     async def back_up_old_data(self, generation: int) -> None:
         """Back up the state and the log before the new `generation` replaces them. Raises Unavailable on failure."""
-        if self._machine.state is None:
-            return
-        saved = self.raft.saved_from(self._machine.index)
-        if saved.snapshot is not None:
-            snapshot = Snapshot(saved.snapshot, await self._snapshots.encode())
-            try:
-                await self._offload(self._keep_old, f"recovery-{generation}", saved, snapshot)
-            except (StoreFailedError, OSError) as error:
-                raise Unavailable(f"no copy of the old data can be kept: {error}") from None
-
-    async def _back_up_before_barrier(self) -> None:
-        """Keep the last state of the earlier format, as a log file that the earlier release can start from."""
-        if (raft := self._context.raft) is None or self._machine.index < raft.snapshot_index:
-            return  # This start reads the barrier from the disk, so an earlier run has met it.
-        saved = replace(raft.saved_from(self._machine.index), entries=())
-        assert saved.snapshot is not None
-        snapshot = Snapshot(saved.snapshot, await self._snapshots.encode())
-        try:
-            await self._offload(self._keep_old, f"format-{FEATURE_LEVEL}", saved, snapshot)
-        except (StoreFailedError, OSError) as error:
-            log.warning("no copy of the state from before the upgrade is kept on this host: %s", error)
-
-    async def replay(self, entries: Sequence[Entry]) -> State:
-        """Return the state after entries that follow the applied ones; raises FoldError or UNREADABLE."""
-        state, old = self.state, self._machine.old
-        before, after = split_at_barrier(entries) if old is not None else ((), entries)
-        if commands := [each.data for each in before if each.kind is EntryKind.COMMAND]:
-            state = (await self._offload(fold_entries, self._machine.fold, old, commands)).state
-        proposals = [decode_proposal(each.data) for each in after if each.kind is EntryKind.COMMAND]
-        return (await self._offload(apply_proposals, state, proposals)).state or state
+        await self._copies.before_recovery(generation)
 
     @property
     def is_founding(self) -> bool:

@@ -3,7 +3,7 @@
 Changes nothing, and waits only for new states; node.consensus.driver is the writing half.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 import trio
 
@@ -17,6 +17,7 @@ from node.model import Host, State
 from node.ports import ConsensusView, FollowerView, MemberView, Unavailable
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
+from protocol.raft.messages import Entry
 from protocol.raft.vocabulary import Role
 
 
@@ -119,6 +120,10 @@ class LocalReplica:
             self._hosts = state.hosts
             self._host_nodes = {host.node for host in state.hosts.values() if host.state != "removed"}
         return node in self._host_nodes
+
+    async def replay(self, entries: Sequence[Entry]) -> State:
+        """Return the state that entries after the applied ones would lead to; raises FoldError or UNREADABLE."""
+        return await self._machine.replay(entries)
 
     def listen(self, listener: StateListener) -> None:
         """Call `listener` with each new state, in order; it must not block."""

@@ -60,7 +60,7 @@ class StateMachine:
         """
         self._on_installed = on_installed
         self._cores = ReleasedCores()
-        self.fold, self._offload, self._before_barrier = fold or self._cores, offload, before_barrier
+        self._fold, self._offload, self._before_barrier = fold or self._cores, offload, before_barrier
         self.old: bytes | None = None
         """The snapshot that `state` is migrated from, while the log has an earlier format."""
         self.barrier = Index(0)
@@ -178,9 +178,9 @@ class StateMachine:
     async def _apply_old(self, entries: Sequence[Entry]) -> list[Entry]:
         """Apply the entries from before today's format all at once, and return the others."""
         try:
-            before, after = split_at_barrier(entries)
+            before, after = _split_at_barrier(entries)
             if commands := [each.data for each in before if each.kind is EntryKind.COMMAND]:
-                folded: StoredState = await self._offload(fold_entries, self.fold, self.old, commands)
+                folded: StoredState = await self._offload(fold_entries, self._fold, self.old, commands)
                 self.applied_bytes += sum(map(len, commands))
                 self.install(before[-1].index, *folded)
             elif before:
@@ -197,6 +197,17 @@ class StateMachine:
             self.old, self.barrier = None, after[0].index
             self.close()
         return after
+
+    async def replay(self, entries: Sequence[Entry]) -> State:
+        """Return the state after further entries, without applying them here; raises FoldError or UNREADABLE."""
+        state, old = self.state, self.old
+        assert state is not None
+        before, after = _split_at_barrier(entries) if old is not None else ((), entries)
+        if commands := [each.data for each in before if each.kind is EntryKind.COMMAND]:
+            state = (await self._offload(fold_entries, self._fold, old, commands)).state
+        proposals = [decode_proposal(each.data) for each in after if each.kind is EntryKind.COMMAND]
+        replayed: State = (await self._offload(apply_proposals, state, proposals)).state
+        return replayed
 
     def _decode_batch(self, entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[tuple[Index, Proposal]]]:
         """Return the entries that may be applied now, and the proposals in them."""
@@ -264,7 +275,7 @@ class StateMachine:
             notify(self._listeners, self.state, changes)
 
 
-def split_at_barrier(entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[Entry]]:
+def _split_at_barrier(entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[Entry]]:
     """Split entries before the first with which today's format, or a later one, begins."""
     for place, entry in enumerate(entries):
         if entry.kind is EntryKind.COMMAND and format_begun_by(entry.data) >= FEATURE_LEVEL:

@@ -321,7 +321,7 @@ def _no_leader(why: str) -> JoinRefused:
 
 
 def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, state: State) -> AdmitHost:
-    """Return the command that admits a host, which supports the feature level of `state`."""
+    """Return the command that admits a host."""
     facts = request.facts
     return AdmitHost(
         uuid=f"{node[:8]}-{node[8:12]}-{node[12:16]}-{node[16:20]}-{node[20:]}",
@@ -336,7 +336,6 @@ def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, state: 
         seal_key=request.seal_key,
         labels=dict(request.labels),
         facts=HostFacts(docker_version=facts.docker_version, docker_api=facts.docker_api, node_version=facts.version),
-        feature_level=state.feature_level,
         ca_step=state.cluster.ca_step,
         counted_token=None if token.uses_left is None else token.id,
     )

@@ -20,7 +20,6 @@ from node.commands import (
     SingleCommand,
     encode_proposal,
 )
-from node.config import FEATURE_LEVEL
 from node.model import AuditEntry, ContainerStatus, LaunchConfig, State
 from node.state import encode_state
 from node.state.tables.audit import MAX_ROWS
@@ -71,7 +70,7 @@ def proposals(size: Size = FULL) -> Iterator[Proposal]:
 
 
 def _places(size: Size) -> Iterator[SingleCommand]:
-    yield InitCluster(cluster_id="c" * 32, ca=b"ca", overlay_network="10.40.0.0/13", feature_level=FEATURE_LEVEL)
+    yield InitCluster(cluster_id="c" * 32, ca=b"ca", overlay_network="10.40.0.0/13")
     for number in range(size.hosts):
         yield AdmitHost(
             uuid=f"host-{number}",
@@ -84,7 +83,6 @@ def _places(size: Size) -> Iterator[SingleCommand]:
             overlay_port=51820,
             overlay_key=bytes(32),
             seal_key=bytes(32),
-            feature_level=FEATURE_LEVEL,
         )
     for number in range(STACKS):
         yield CreateStack(uuid=f"stack-{number}", environment_id=5, name=f"stack{number}")

@@ -182,8 +182,11 @@ def test_rollback_brings_all_hosts_back_without_a_failed_request(installed: Inst
 
 
 def install_commit(commit: str, folder: Path) -> InstallDir:
-    """Install an earlier release as its own installer does."""
-    return _install(folder, build_wheel(commit, folder / "wheel"), SYSTEM_PYTHON, folder / "wheel/source")
+    """Install an earlier release as its own installer does, but so that each host's copy of it runs that copy."""
+    place = _install(folder, build_wheel(commit, folder / "wheel"), SYSTEM_PYTHON, folder / "wheel/source")
+    python = f"{PLACE}/releases/{place.current.resolve().name}/bin/python"
+    place.program.write_text(f'#!/bin/sh\nexec {python} -P -m node "$@"\n')
+    return place
 
 
 def write_bridge(folder: Path, version: str = VERSION, **more: Any) -> Path:

@@ -77,7 +77,7 @@ def founded_disk(*more: AnyCommand, feature_level: int = FEATURE_LEVEL) -> SimDi
     first = InitCluster(cluster_id=CLUSTER_ID, ca=b"ca", feature_level=feature_level)
     start = bootstrap(ME)
     entries = list(start.entries)
-    for number, command in enumerate((first, admit(1, feature_level=feature_level), *more)):
+    for number, command in enumerate((first, admit(1), *more)):
         data = encode_proposal(Proposal(id=f"{number:032x}", at=START, command=command))
         entries.append(Entry(Index(entries[-1].index + 1), Term(1), EntryKind.COMMAND, data))
     return SimDisk(Random(1), Disk(SavedState(start.hard, None, tuple(entries))), slowness=0.0)

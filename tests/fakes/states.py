@@ -85,9 +85,7 @@ def found(*, network: str = "10.42.0.0/16", bits: int = 24, feature_level: int =
     return state
 
 
-def admit(
-    number: int, environment_id: int = DEFAULT_ENVIRONMENT_ID, *, feature_level: int = FEATURE_LEVEL
-) -> AdmitHost:
+def admit(number: int, environment_id: int = DEFAULT_ENVIRONMENT_ID) -> AdmitHost:
     """The command that makes host `h<number>`."""
     return AdmitHost(
         uuid=f"host-{number}",
@@ -100,7 +98,6 @@ def admit(
         overlay_port=51820,
         overlay_key=bytes(32),
         seal_key=bytes(32),
-        feature_level=feature_level,
     )
 
 
@@ -108,7 +105,7 @@ def grown(hosts: int = 3, **options: object) -> State:
     """A cluster with hosts h1, h2, … in the default environment."""
     state = found(**options)  # type: ignore[arg-type]
     for number in range(1, hosts + 1):
-        state = done(state, admit(number, feature_level=state.feature_level))
+        state = done(state, admit(number))
     return state
 
 

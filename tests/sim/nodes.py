@@ -102,7 +102,6 @@ def admission_of(identity: Identity) -> AdmitHost:
         overlay_port=identity.overlay_port,
         overlay_key=public_of(identity.overlay_private),
         seal_key=public_of(identity.seal_private),
-        feature_level=FEATURE_LEVEL,
     )
 
 

@@ -15,7 +15,6 @@ from random import Random
 import trio
 
 from node.commands import CreateStack
-from node.config import FEATURE_LEVEL
 from node.consensus.driver import Consensus
 from node.consensus.generations import generation_of
 from node.consensus.leader_loop import LeaderLoop
@@ -166,7 +165,7 @@ class RecoveringHost:
             if self.world.is_busy:
                 await self.world.write(consensus)
 
-    def _keep_old(self, generation: int, saved: SavedState, snapshot: Snapshot) -> None:
+    def _keep_old(self, occasion: str, saved: SavedState, snapshot: Snapshot) -> None:
         self.copies.add(generation)
 
 
@@ -227,7 +226,7 @@ class RecoveryStory:
 
     async def _live(self) -> None:
         size = self.rng.choice((5, 6, 6, 9) if has_relays(self.seed) else (2, 3, 3, 4, 5, 5, 7))
-        first = founded_disk(*(admit(number, feature_level=FEATURE_LEVEL) for number in range(2, size + 1)))
+        first = founded_disk(*(admit(number) for number in range(2, size + 1)))
         async with trio.open_nursery() as self.nursery:
             for number in range(1, size + 1):
                 disk = first if number == 1 else SimDisk(Random(self.rng.random()))

@@ -279,7 +279,7 @@ QUICK = {
     "entry read without its checksum": 0,
     "port given twice": 25,
     "secret of a token not compared": 25,
-    "defaults written into commands": 2,
+    "snapshot of an earlier format not migrated": 0,
 }
 """Each with the seed to try first: it found the bug when this was written."""
 

@@ -13,7 +13,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 from random import Random
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -33,7 +32,6 @@ from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.tokens import new_join_token, render_token, token_secret_hash
 
-T = TypeVar("T")
 POLL = 5.0
 """Seconds between two reconciliations of one machine."""
 SLOW_POLL = 60.0
@@ -105,7 +103,7 @@ class CloudMachines:
             raise CloudError("this host cannot read the keys yet") from None
         return msgspec.convert(row.settings | msgspec.json.decode(keys), DRIVERS[row.driver][0])
 
-    async def ask(self, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
+    async def ask[T](self, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
         """Build the named driver, run `question` on it in a thread, and return the result; raises CloudError.
 
         This serves API requests, which have their own concurrency limit.
@@ -113,7 +111,7 @@ class CloudMachines:
         async with self._for_api:
             return await self._call(lambda: question(self.connect(driver, settings)))
 
-    async def _call(self, work: Callable[[], T]) -> T:
+    async def _call[T](self, work: Callable[[], T]) -> T:
         try:
             answer: T = await self.offload(work)
         except CloudError:

@@ -21,6 +21,8 @@ from node.cli.output import Column, age_column, message_of, pluck, render_sizes
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
 from node.sizes import UNKNOWN
+lazy from node.cli.commands.stats import StatsWatch
+lazy from node.model import FACT_LABELS
 
 Json = dict[str, Any]
 MIB = 1024 * 1024
@@ -69,8 +71,6 @@ def _docker_of(row: Json) -> str:
 
 def _labels_of(row: Json) -> str:
     """Return the labels that users set; the others appear in their own columns."""
-    from node.model import FACT_LABELS
-
     labels = sorted((row.get("labels") or {}).items())
     return ",".join(f"{key}={value}" for key, value in labels if key not in FACT_LABELS)
 
@@ -158,8 +158,6 @@ def ls(session: ApiSession) -> None:
 @pass_session
 def stats(session: ApiSession, hosts: tuple[str, ...], is_once: bool, as_json: bool) -> None:
     """Show what hosts use, until Ctrl-C; without names, all hosts of the environment."""
-    from node.cli.commands.stats import StatsWatch
-
     found = session.find_all("host", hosts) if hosts else candidates_of(session.list("host"))
     up = [each for each in found if _state_of(each.row) != "reconnecting"]
     for each in found:

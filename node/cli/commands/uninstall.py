@@ -9,9 +9,9 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+lazy import trio
 
 from node.cli.commands.leave import is_daemon_stopped
 from node.cli.detaching import systemctl
@@ -23,9 +23,8 @@ from node.cli.session import ApiSession, pass_session
 from node.config import Folders
 from node.installation import unit
 from node.installation.layout import BIN, find_install_dir, installed_by
-
-if TYPE_CHECKING:
-    from node.cli.joining.leftovers import Leftovers
+lazy from node.cli.joining.leftovers import Leftovers, LeftoversError, find_leftovers
+lazy from node.cli.leaving import remove_orchestrator
 
 OTHER_INSTALL_METHODS = {
     "deb": ("a Debian package", "`apt-get purge corral`"),
@@ -43,10 +42,6 @@ def command(session: ApiSession, yes: bool) -> None:
 
     Docker, images and volumes stay.
     """
-    import trio
-
-    from node.cli.leaving import remove_orchestrator
-
     if (way := OTHER_INSTALL_METHODS.get(installed_by())) is not None:
         raise CliError(f"Corral came to this host as {way[0]}", None, f"`node leave`, then {way[1]}")
     if os.geteuid() != 0:
@@ -78,8 +73,6 @@ def command(session: ApiSession, yes: bool) -> None:
 
 
 async def _find_leftovers(folders: Folders) -> Leftovers | None:
-    from node.cli.joining.leftovers import LeftoversError, find_leftovers
-
     try:
         return await find_leftovers(folders.dns_socket)
     except LeftoversError as error:

@@ -124,9 +124,6 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
 
     A node that is already a member keeps its host id, its subnet and the records about its volumes.
     """
-    if command.feature_level < txn.feature_level:
-        message = f"its release has feature level {command.feature_level}, the cluster uses {txn.feature_level}"
-        raise RefusedError("Conflict", f"{message}: install the release of the other hosts on it")
     live_environment(txn, command.environment_id)
     check_ca_step(txn, command.ca_step)
     old = _find(txn, command.node)

@@ -471,7 +471,7 @@ async def test_host_whose_old_entries_cannot_be_folded_stops_and_leaves_its_disk
     disk = founded_disk(feature_level=FEATURE_LEVEL - 1)
     disk.commit, saved = disk.disk.saved.entries[-1].index, disk.disk.saved
     consensus = make_consensus(disk)
-    consensus._machine.fold = fail
+    consensus._machine._fold = fail
     with pytest.RaisesGroup(pytest.RaisesExc(CrashLoopError, match="the core has ended"), flatten_subgroups=True):
         async with running(consensus):
             await trio.sleep(60)

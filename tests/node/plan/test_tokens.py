@@ -22,7 +22,6 @@ from node.commands import (
     UpdateAccount,
     UpdateApiKey,
 )
-from node.config import FEATURE_LEVEL
 from node.model import JoinToken, Refused, State
 from node.plan.tokens import TokenCreator, creator_of, new_token_uuid, why_token_refused
 from node.state import apply
@@ -114,7 +113,7 @@ def limited(uses: int) -> State:
 
 
 def joining(number: int) -> AdmitHost:
-    return replace(admission(number, 7), counted_token=1, feature_level=FEATURE_LEVEL)
+    return replace(admission(number, 7), counted_token=1)
 
 
 def test_only_one_of_two_hosts_gets_the_last_use() -> None:

@@ -87,7 +87,7 @@ async def test_token_at_its_limit_is_not_listed_as_active_and_one_without_option
     client = opened(replica)
     made = [await client.make(URL, body) for body in ({"usesLeft": 1}, {"expires": replica.now + 1000}, {})]
     assert [each["usesLeft"] for each in made] == [1, None, None]
-    replica.apply(replace(admission(1), counted_token=1, feature_level=replica.state.feature_level))
+    replica.apply(replace(admission(1), counted_token=1))
     replica.now += 365 * 86_400_000
     assert [row["id"] for row in (await client.get(f"{URL}?state=active")).data] == [made[2]["id"]]
     spent = (await client.get(f"{URL}?state=inactive")).data

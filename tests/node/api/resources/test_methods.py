@@ -38,7 +38,6 @@ def admit(replica: FakeReplica, number: int = 1, environment_id: int = 5) -> int
             overlay_key=bytes([number]) * 32,
             seal_key=bytes([number]) * 32,
             facts=HostFacts(docker_version="28.0.1", kernel="6.1.0", cpus=2, memory_bytes=4 << 30),
-            feature_level=replica.state.feature_level,
         )
     ).id
 
