@@ -1,12 +1,11 @@
 """Raft log commands about the cluster itself."""
 
 from node.commands.command import Command
-from node.config import FEATURE_LEVEL
 from node.model import OverlayMode
 from protocol.ids import NodeId
 
 
-class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=False, tag=True):
+class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create the cluster record and the environment `Default` (id 5). This is every cluster's first command."""
 
     SUBMITTED_BY = "leader"
@@ -21,7 +20,7 @@ class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Prefix length of each host's own subnet inside `overlay_network`."""
     open_access: bool = False
     """Whether access control is off, so that the API needs no authentication."""
-    feature_level: int = FEATURE_LEVEL
+    feature_level: int
     """The format with which the log begins. Every later release reads this field."""
 
 

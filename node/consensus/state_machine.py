@@ -186,17 +186,20 @@ class StateMachine:
             elif before:
                 self.index = before[-1].index
                 self._on_progress()
-        except (FoldError, *UNREADABLE) as error:
-            why = str(error) if isinstance(error, FoldError) else describe_error(error)
-            self._guard.stop_after(
-                self.index, f"this release cannot read entry {self.index + 1} or a later one ({why})"
-            )
-            return []
+        except FoldError as error:
+            return self._stop_here(str(error))
+        except UNREADABLE as error:
+            return self._stop_here(describe_error(error))
         if after and self.old is not None and format_begun_by(after[0].data) == FEATURE_LEVEL:
             await self._before_barrier()
             self.old, self.barrier = None, after[0].index
             self.close()
         return after
+
+    def _stop_here(self, why: str) -> list[Entry]:
+        """Apply nothing more, and return the entries that are left to apply: none."""
+        self._guard.stop_after(self.index, f"this release cannot read entry {self.index + 1} or a later one ({why})")
+        return []
 
     async def replay(self, entries: Sequence[Entry]) -> State:
         """Return the state after further entries, without applying them here; raises FoldError or UNREADABLE."""

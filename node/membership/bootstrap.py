@@ -23,7 +23,7 @@ from node.commands import (
     SingleCommand,
     encode_proposal,
 )
-from node.config import DEFAULT_API_TLS, JOIN_TOKEN_HOURS, ApiTls
+from node.config import DEFAULT_API_TLS, FEATURE_LEVEL, JOIN_TOKEN_HOURS, ApiTls
 from node.membership.admission import ROLE, seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, OverlayMode, SealedSecret
 from node.model.sealing import generate_key_pair, seal_key_to, seal_text
@@ -178,6 +178,7 @@ def _init_cluster(cluster_id: str, ca: bytes, settings: ClusterSettings) -> Init
         overlay_mode=settings.overlay_mode,
         overlay_subnet_bits=settings.overlay_subnet_bits,
         open_access=settings.open_access,
+        feature_level=FEATURE_LEVEL,
     )
 
 

@@ -20,6 +20,7 @@ from node.commands import (
     SingleCommand,
     encode_proposal,
 )
+from node.config import FEATURE_LEVEL
 from node.model import AuditEntry, ContainerStatus, LaunchConfig, State
 from node.state import encode_state
 from node.state.tables.audit import MAX_ROWS
@@ -70,7 +71,7 @@ def proposals(size: Size = FULL) -> Iterator[Proposal]:
 
 
 def _places(size: Size) -> Iterator[SingleCommand]:
-    yield InitCluster(cluster_id="c" * 32, ca=b"ca", overlay_network="10.40.0.0/13")
+    yield InitCluster(feature_level=FEATURE_LEVEL, cluster_id="c" * 32, ca=b"ca", overlay_network="10.40.0.0/13")
     for number in range(size.hosts):
         yield AdmitHost(
             uuid=f"host-{number}",

@@ -42,6 +42,7 @@ from node.capabilities.keys.shared_keys import SharedKeys
 from node.capabilities.monitoring.plan.problems.problem import Problem as AnyProblem
 from node.capabilities.monitoring.problem_reporter import ProblemReporter
 from node.capabilities.redeploys.redeployer import Redeployer
+from node.capabilities.self_upgrade.fallback import UpgradeFallback
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.inventory import VolumeInventory
@@ -55,6 +56,7 @@ from node.commands import (
     CreateStack,
     DraftProvider,
     RedeployStack,
+    ReportHostUpgrade,
     RotateCa,
     RotateKeys,
     SetGitSource,
@@ -430,6 +432,19 @@ async def upgrade_is_followed(folder: Path) -> None:
         await strike(fault, upgrader.wakeup)
         replica.apply(UPGRADE)
         await until(lambda: replica.status == "manual")
+
+
+async def failed_upgrade_is_rolled_back(folder: Path) -> None:
+    fault, replica = Fault(), test_upgrader.Replica(grown(2))
+    fallback = UpgradeFallback(fault.within(replica, "state"))
+    async with supervised("upgrade fallback", fallback.run):
+        await strike(fault, fallback.wakeup)
+        release = msgspec.structs.replace(UPGRADE.release, feature_level=replica.state.feature_level + 1)
+        replica.apply(msgspec.structs.replace(UPGRADE, release=release))
+        for host, status in ((1, "done"), (2, "failed")):
+            replica.apply(ReportHostUpgrade(node=node_id(host), number=1, status=status, message="broken"))
+        await until(lambda: replica.state.cluster.upgrade.state == "rolling-back")
+        assert replica.state.cluster.upgrade.message == "h2: broken"
 
 
 async def volumes_are_measured(folder: Path) -> None:
@@ -935,6 +950,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "git deployer": git_deployment_goes_on,
     "image puller": pull_that_was_cut_off_begins_again,
     "upgrader": upgrade_is_followed,
+    "upgrade fallback": failed_upgrade_is_rolled_back,
     "names": names_are_published,
     "audit writer": audit_log_is_written,
     "secret keys": environment_is_given_its_key,

@@ -88,8 +88,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a recovery drops entries that are not known to be committed",
         "node.membership.recovery",
-        "self.offload(_replay, consensus.state, entries)",
-        "self.offload(_replay, consensus.state, ())",
+        "await self._replay(entries)",
+        "await self._replay(())",
         LOST_MAJORITY,
     ),
     Bug(

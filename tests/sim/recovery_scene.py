@@ -166,7 +166,7 @@ class RecoveringHost:
                 await self.world.write(consensus)
 
     def _keep_old(self, occasion: str, saved: SavedState, snapshot: Snapshot) -> None:
-        self.copies.add(generation)
+        self.copies.add(int(occasion.removeprefix("recovery-")))
 
 
 async def _answer(

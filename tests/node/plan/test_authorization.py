@@ -28,6 +28,7 @@ from node.commands import (
     ShareEnvironmentKey,
     SingleCommand,
 )
+from node.config import FEATURE_LEVEL
 from node.model import ContainerStatus
 from node.plan.authorization import HOST_CHECKS, authorize_command
 from tests.fakes.states import admit, done, grown, launch, node_id
@@ -51,7 +52,9 @@ def test_what_people_ask_for_is_passed_on_by_any_member() -> None:
     assert authorize_command(CreateStack(uuid="u", environment_id=5, name="shop"), ME, grown()) is None
 
 
-@pytest.mark.parametrize("command", [InitCluster(cluster_id="c", ca=b""), admit(1), PurgeRows(rows=())])
+@pytest.mark.parametrize(
+    "command", [InitCluster(feature_level=FEATURE_LEVEL, cluster_id="c", ca=b""), admit(1), PurgeRows(rows=())]
+)
 def test_what_the_leader_decides_is_not_taken_from_others(command: SingleCommand) -> None:
     assert command.SUBMITTED_BY == "leader"
     assert authorize_command(command, ME, grown()) is not None

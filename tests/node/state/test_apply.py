@@ -18,6 +18,7 @@ from node.commands import (
     SealCaKey,
     SingleCommand,
 )
+from node.config import FEATURE_LEVEL
 from node.model import Change, Done, Refused, State, history_id
 from node.state import MAX_RECENT, TOO_OLD, apply, apply_proposal, count_results, find_result
 from node.state.handlers import HANDLERS, handles
@@ -53,7 +54,7 @@ def test_founding_makes_environment_5_with_ranchers_uuid() -> None:
 
 
 def test_founding_twice_is_refused() -> None:
-    applied = apply(found(), InitCluster(cluster_id="other", ca=b""), at=2)
+    applied = apply(found(), InitCluster(feature_level=FEATURE_LEVEL, cluster_id="other", ca=b""), at=2)
     assert isinstance(applied.result, Refused)
     assert applied.state.cluster.id == CLUSTER_ID
 
@@ -61,7 +62,9 @@ def test_founding_twice_is_refused() -> None:
 def test_founding_is_refused_when_the_network_cannot_be_cut() -> None:
     cases = (("10.42.0.0/16", 8), ("10.42.0.0/16", 31), ("10.42.0.1/16", 24), ("nonsense", 24))
     for network, bits in cases:
-        command = InitCluster(cluster_id="c", ca=b"", overlay_network=network, overlay_subnet_bits=bits)
+        command = InitCluster(
+            feature_level=FEATURE_LEVEL, cluster_id="c", ca=b"", overlay_network=network, overlay_subnet_bits=bits
+        )
         applied = apply(None, command, at=1)
         assert isinstance(applied.result, Refused), (network, bits)
 
@@ -96,7 +99,9 @@ def test_batch_refuses_one_and_does_the_others() -> None:
 
 
 def test_batch_may_found_a_cluster_and_go_on() -> None:
-    applied = apply(None, Batch(commands=(InitCluster(cluster_id="c", ca=b""), admit(1))), at=1)
+    applied = apply(
+        None, Batch(commands=(InitCluster(feature_level=FEATURE_LEVEL, cluster_id="c", ca=b""), admit(1))), at=1
+    )
     assert applied.results == (Done("cluster", 0), Done("host", 1))
 
 

@@ -18,6 +18,7 @@ from node.commands import (
     RemoveStack,
     UpdateStack,
 )
+from node.config import FEATURE_LEVEL
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError
 from node.state import FAULTY, apply, apply_proposal, apply_proposals, encode_state, rehearse
 from node.state.handlers import HANDLERS as REAL_HANDLERS, Handler
@@ -99,7 +100,10 @@ def test_fault_names_proposal_and_command_and_the_rest_of_the_batch_is_done(monk
         raise Broken
 
     monkeypatch.setitem(HANDLERS, InitCluster, fail)
-    poison, stack = InitCluster(cluster_id="c", ca=b""), CreateStack(uuid="u", environment_id=5, name="shop")
+    poison, stack = (
+        InitCluster(feature_level=FEATURE_LEVEL, cluster_id="c", ca=b""),
+        CreateStack(uuid="u", environment_id=5, name="shop"),
+    )
     applied = apply_proposals(
         found(),
         [
@@ -116,7 +120,12 @@ def test_fault_names_proposal_and_command_and_the_rest_of_the_batch_is_done(monk
 
 def test_cluster_whose_first_entry_cannot_be_applied_has_no_state(monkeypatch: pytest.MonkeyPatch) -> None:
     applied = apply_proposal(
-        None, Proposal(id="p", at=1, command=InitCluster(cluster_id="c", ca=b"", overlay_subnet_bits=2**63))
+        None,
+        Proposal(
+            id="p",
+            at=1,
+            command=InitCluster(feature_level=FEATURE_LEVEL, cluster_id="c", ca=b"", overlay_subnet_bits=2**63),
+        ),
     )
     assert applied.state is None
     assert applied.result != FAULTY

@@ -3,6 +3,7 @@
 from hypothesis import given, settings, strategies as st
 
 from node.commands import AnyCommand, CreateStack, InitCluster, Proposal
+from node.config import FEATURE_LEVEL
 from node.model import Done
 from node.state import apply_proposal, apply_proposals, state_digest
 from node.state.indexes import indexes_of
@@ -67,7 +68,7 @@ def test_founding_and_what_follows_may_come_in_one_piece() -> None:
         None,
         [
             Proposal(id="early", at=1, command=CreateStack(uuid="u0", environment_id=5, name="shop")),
-            Proposal(id="found", at=2, command=InitCluster(cluster_id="c", ca=b"")),
+            Proposal(id="found", at=2, command=InitCluster(feature_level=FEATURE_LEVEL, cluster_id="c", ca=b"")),
             Proposal(id="later", at=3, command=CreateStack(uuid="u1", environment_id=5, name="shop")),
         ],
     )

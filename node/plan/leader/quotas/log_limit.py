@@ -47,6 +47,7 @@ EXEMPT_COMMANDS = frozenset(
         c.RemoveStack,
         c.RemoveWebhook,
         c.RestartContainer,
+        c.RollBackClusterUpgrade,
         c.SetAccountState,
         c.SetContainerDesired,
         c.SetHostState,
