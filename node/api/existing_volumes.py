@@ -49,7 +49,7 @@ from node.state.rules.move_label_removal import data_in_use
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.requested_hosts import MOVE_ADVICE
 from node.state.rules.single_writer import VOLUMES_LABEL, declares_per_host, has_data_per_host
-from node.state.rules.trackable_data import untracked_data_of, untracked_in
+from node.state.rules.trackable_data import follows_advice, untracked_data_of, untracked_in
 from node.state.units import launches_of
 
 MAX_NAMED_HOSTS = 5
@@ -166,7 +166,7 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
         if isinstance(upgrade, c.UpgradeService) and (service := call.state.services.get(upgrade.id)):
             rows = call.index.containers_of_service.get(service.id, ())
             count += bool(data_in_use(call.state, service, rows, upgrade.launch, upgrade.sidekicks).trackable)
-            if not upgrade.abandon_data and (data := untracked_data_of(service, rows)):
+            if not upgrade.abandon_data and (data := untracked_data_of(service, rows)) and not _mends(service, upgrade):
                 losses.append(f"{service.name} may start without its data in {data.place}")
     if losses:
         advice = "keep those files mounted or copy them, and confirm this"
@@ -174,6 +174,12 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
     if count > MAX_LABEL_REMOVALS:
         detail = f"at most {MAX_LABEL_REMOVALS} services with data can lose the label {MOVE_LABEL}=always at once"
         raise ApiError("MaxLimitExceeded", f"{detail}: deploy this change in several steps")
+
+
+def _mends(service: Service, upgrade: c.UpgradeService) -> bool:
+    named = {lowercase(each.name): each for each in (*service.sidekicks, *upgrade.sidekicks)}
+    after = effective_launches(upgrade.launch, tuple(named.values()))
+    return follows_advice(effective_launches(service.launch, service.sidekicks), after)
 
 
 def _check_data_is_tracked(unit: _Unit) -> _Unit:

@@ -4,12 +4,13 @@ That is data in a mount beyond the limits on their number and length, or a datab
 API refuses such configs, and hosts refuse such containers. Only migrated services and containers can have it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from node.model import Container, LaunchConfig, Service
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.slot_volumes import MAX_ANONYMOUS, UNTRACKED_VOLUME_WARNING
+from node.state.resources.volume_copies import names_host
 from node.state.resources.volumes import (
     MAX_NAME,
     MAX_TRACKED_MOUNTS,
@@ -17,7 +18,7 @@ from node.state.resources.volumes import (
     is_system_path,
     untracked_source,
 )
-from node.state.rules.databases import untracked_data_directory
+from node.state.rules.databases import mounted_data_directory, untracked_data_directory
 
 
 class UntrackedData(NamedTuple):
@@ -69,3 +70,14 @@ def untracked_data_of(owner: Service | Container, rows: Iterable[Container]) -> 
     if any(row.removed is None and UNTRACKED_VOLUME_WARNING in (row.seen.message or "") for row in rows):
         return _ANONYMOUS
     return untracked_in(effective_launches(owner.launch, owner.sidekicks if isinstance(owner, Service) else ()))
+
+
+def follows_advice(before: Sequence[LaunchConfig], after: Sequence[LaunchConfig]) -> bool:
+    """Whether an upgrade of a unit's effective configs mounts each untracked data directory from where it is.
+
+    The scheduler keeps such a unit on its host, unless the new configs name one.
+    """
+    pairs = [(old, new) for old, new in zip(before, after, strict=False) if untracked_in([old])]
+    folders = ((untracked_data_directory(old), mounted_data_directory(new)) for old, new in pairs)
+    is_kept = all(was is not None and now is not None and was.on_host == now.on_host for was, now in folders)
+    return bool(pairs) and is_kept and len(after) >= len(before) and not names_host(after)
