@@ -21,5 +21,6 @@ def serve_ssh(lab: Lab, hosts: Sequence[SystemdHost]) -> list[str]:
         settings.append(f"SetEnv=HOME={lab.layout.home(host.host)}")
         command = " ".join(["/usr/sbin/sshd -D -f /dev/null", *(f"-o{each}" for each in settings)])
         unit = f"[Service]\nType=notify\nRuntimeDirectory=sshd\nExecStart={command}\n"
+        host.run("id sshd || useradd --system sshd")  # The host's /etc may be older than the package.
         host.run('echo "$UNIT" >/run/units/ssh.service && systemctl start ssh', env={"UNIT": unit})
     return [f"IdentityFile={client}", f"UserKnownHostsFile={known}", "IdentitiesOnly=yes", "BatchMode=yes"]
