@@ -1,7 +1,7 @@
 """Rewrites a shell command so that it ends at the failures that `set -e` ignores.
 
-Those are a failure before `&&`, and one in a `$(…)` that is an argument (POSIX, "set", option -e). A command that `if`,
-`while`, `!` or `||` tests is a condition, and may fail.
+Those are a failure before `&&`, and one in a `$(…)` that is an argument (POSIX, "set", option -e). A test is no step,
+nor is a command that `if`, `while`, `!` or `||` tests: these may fail.
 """
 
 import re
@@ -10,13 +10,16 @@ from collections.abc import Iterator
 import tree_sitter_bash
 from tree_sitter import Language, Node, Parser
 
-_AFTER_LIST = b"\n(exit $?)"
-"""A step of its own with the status of the list before it. The line break may follow a here-document."""
-_IN_SUBSTITUTION = b" set -e; trap '[ $? = 0 ] || kill $$' EXIT; "
-_BLOCKS = (
-    "program", "compound_statement", "subshell", "command_substitution", "do_group", "case_item", "if_statement",
-    "elif_clause", "else_clause",
-)  # fmt: skip
+type _Check = tuple[int, bytes]
+"""A text to insert, after its offset in the command."""
+
+_IN_SUBSTITUTION = (
+    b""" set -e; trap '[ $? = 0 ] || { echo "a step inside \\$(...) has failed" >&2; kill $$; }' EXIT; """
+)
+_CHAINS = ("list", "pipeline", "redirected_statement", "heredoc_redirect")
+"""The nodes over which the grammar spreads one list of `&&` and `||`."""
+_TEST = re.compile(rb"(?:%|\[\[|!|test|which|type|hash|command\s+-[vV]|grep\s+-\w*q\w*)\s")
+"""How a test begins; `%` stands for `[`."""
 
 
 def with_checked_steps(command: str) -> str:
@@ -29,36 +32,38 @@ def with_checked_steps(command: str) -> str:
     return text.decode()
 
 
-def _checks(node: Node) -> Iterator[tuple[int, bytes]]:
-    """Yield each check that is needed in `node`, with the offset at which it belongs."""
-    if node.type == "command_substitution":
-        yield node.children[0].end_byte, _IN_SUBSTITUTION
-    for child in _steps_of(node):
-        yield from _checks(child)
-        runs_beside = child.next_sibling is not None and child.next_sibling.type == "&"
-        if node.type in _BLOCKS and not runs_beside and _hides_failure(child):
-            yield child.end_byte, _AFTER_LIST
+def _checks(node: Node) -> Iterator[_Check]:
+    """Yield each check that is needed in `node`."""
+    if node.type in _CHAINS:
+        yield from _checks_of_list(list(_flatten(node)))
+    elif not _is_test(node):
+        kinds = [each.type for each in node.children]
+        # Bash reads a file for `$(<FILE)` only if nothing else is in there.
+        if node.type == "command_substitution" and not (node.text or b"")[2:].lstrip().startswith(b"<"):
+            yield node.children[0].end_byte, _IN_SUBSTITUTION
+        body = next((kinds.index(word) for word in ("then", "do_group") if word in kinds), 0)
+        for child in node.children[0 if node.type == "for_statement" else body :]:
+            yield from _checks(child)
 
 
-def _steps_of(node: Node) -> list[Node]:
-    """Return the children of `node` that are no conditions."""
-    kinds = [each.type for each in node.children]
-    if node.type == "negated_command" or _is_test(node):
-        return []
-    body = next((kinds.index(word) for word in ("then", "do_group", "||") if word in kinds), 0)
-    return node.children[0 if node.type == "for_statement" else body :]
+def _flatten(node: Node) -> Iterator[Node]:
+    for child in node.children:
+        yield from _flatten(child) if child.type in _CHAINS else (child,)
 
 
-def _hides_failure(node: Node) -> bool:
-    """Whether a statement ends with `&&` after a step. In `[ -f a ] && rm a`, the test is no step."""
-    kinds = [each.type for each in node.children]
-    if node.type in ("redirected_statement", "heredoc_redirect") and "&&" not in kinds:
-        return any(map(_hides_failure, node.children))
-    return "&&" in kinds and not _is_test(node.children[0])
+def _checks_of_list(parts: list[Node]) -> Iterator[_Check]:
+    """Yield the checks for the steps of a list, which are its operands after the last `||`."""
+    operand = list[Node]()
+    for part in parts[max((at + 1 for at, each in enumerate(parts) if each.type == "||"), default=0) :]:
+        if part.type != "&&":
+            operand.append(part)
+            continue
+        if operand and not any(map(_is_test, operand)):
+            yield from ((operand[0].start_byte, b"{ "), (operand[-1].end_byte, b" || exit; }"))
+            yield from (check for each in operand for check in _checks(each))
+        operand = []
+    yield from (check for each in operand for check in _checks(each))
 
 
 def _is_test(node: Node) -> bool:
-    """Whether a statement consists of tests; `%` stands for `[`."""
-    if node.type == "list":
-        return all(map(_is_test, node.named_children))
-    return node.type == "test_command" or (node.type == "command" and node.children[0].text in (b"test", b"%"))
+    return node.type in ("command", "test_command", "negated_command") and bool(_TEST.match(node.text or b""))

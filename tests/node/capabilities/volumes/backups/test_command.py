@@ -32,6 +32,7 @@ def run(request, tmp_path):
         *("[ -d / ] && false && true; true", "false || false && true; true", "true && { false; true; }; true"),
         *("for a in 1 2; do false && true; true; done", "if true; then false && true; true; fi"),
         *("(false && true; true)", "case a in a) false && true; true;; esac", "f() { false && true; true; }; f"),
+        *("true && false >$PGDATA/a && true; true", "true && false | false && true; true"),
         "false <<END && true\ntext\nEND\ntrue",
         *("a=$(false); true", "echo $(false)", 'echo "a $(false; true)"', "echo `false`", "export a=$(false)"),
         *("echo $(false && true; true)", "for a in $(false); do true; done", "echo $(echo $(false))"),
@@ -51,6 +52,9 @@ def test_command_fails_with_any_of_its_steps(run, command):
         *("echo 'false && a; $(b)'", 'echo "$(echo a && echo b)" `echo c` $((1 && 0))', "echo a && echo b # c"),
         *("a=$(false) || echo b", 'if [ -z "$(false)" ]; then echo a; fi', "echo $(false || echo a)"),
         *("false && true & echo a", "case a in a) true && echo b;; esac", "echo `true && echo a`"),
+        *("[ -f /none ] && false && false; echo a", "cd / && [ -f /none ] && false; echo a", "! true && false; echo a"),
+        *("[ -f /none ] 2>&1 && false; echo a", "command -v none >/dev/null && a=b; echo a"),
+        *("for a in 1 2; do [ -f /none ] && false && false; done; echo a", "a=b && c=$a && echo $c >&1 && echo d"),
         "read a <<END && echo $a\n$(echo b) && c\nEND\necho d",
         "read a <<'END'\n$(false) && c\nEND\necho $a",
     ],
@@ -65,3 +69,13 @@ def test_good_pipe_succeeds_unless_no_shell_could_tell(run, tmp_path):
     can_tell = (tmp_path / "bash").exists() or not subprocess.call([tmp_path / "sh", "-c", "set -o pipefail"])
     done = run("echo dump | gzip >$PGDATA/all.gz")
     assert (done.returncode == 0, (tmp_path / "all.gz").exists(), "use a file" not in done.stderr) == (can_tell,) * 3
+
+
+def test_bash_still_reads_a_file_in_a_substitution(run, tmp_path):
+    (tmp_path / "names").write_text("shop")
+    plain = subprocess.run([tmp_path / "sh", "-c", command := f"echo $(< {tmp_path}/names)"], capture_output=True)
+    assert run(command).stdout == plain.stdout.decode()
+
+
+def test_failure_in_a_substitution_is_named(run):
+    assert "a step inside $(...) has failed" in run("echo $(false)").stderr
