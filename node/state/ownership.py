@@ -109,13 +109,15 @@ class _Owners:
         return self._namesake(name) == self._stack.id
 
     def earlier_namesake(self, field: str, access: str) -> Stack | None:
-        """Return a stack that has taken a name as its own before this one, which the name fits better."""
+        """Return a stack with a key of its own that has taken a name before this one, which the name fits better."""
         name = base_volume_name(access)
         if len(prefixes := _prefixes(name)) < 2 or self._namesake(name) != self._stack.id:
             return None
         holders = self._holders.get((field, name), set())
         stacks = (self._state.stacks.get(each) for each in sorted(holders) if self._stack.id not in holders)
-        return next((each for each in stacks if each and lowercase(each.name) in prefixes), None)
+        # In a stack that only members change, the name was their choice.
+        limited = {*self._state.git_sources, *(key.stack_id for key in self._state.api_keys.values())}
+        return next((each for each in stacks if each and each.id in limited and lowercase(each.name) in prefixes), None)
 
     def _rows(self) -> Iterator[Service | Container]:
         services = (self._replaced.get(key, row) for key, row in self._state.services.items())

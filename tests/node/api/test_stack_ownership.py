@@ -101,6 +101,13 @@ async def test_later_stack_does_not_share_what_a_key_has_taken_under_its_name(si
     await make_service(root, other, "reader", **body)
 
 
+async def test_members_share_such_a_name_between_stacks_without_keys(site):
+    root = site.world.root
+    await make_service(root, site.made["billing"], "reader", **volume("billing_db_data"))
+    later = await root.make(STACKS, {"name": "billing-db"})
+    assert (await make_service(root, later, "db", **volume("billing_db_data")))["name"] == "db"
+
+
 async def test_key_writes_only_the_secrets_of_its_stack(site):
     for body in ({"value": "bWluZQ=="}, {"description": "mine"}):
         assert (await site.ask("PUT", "shop_admin_key", body)).status == 403
