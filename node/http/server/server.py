@@ -519,11 +519,12 @@ class _Connection:
         return self._head is not None and self._head.version != "1.0"
 
     async def _send(self, *parts: bytes | memoryview) -> None:
-        with trio.move_on_after(self._limits.write_timeout) as scope:
-            for part in parts:
+        """Send the parts, each within the time limit: a large download may take long on a slow link."""
+        for part in parts:
+            with trio.move_on_after(self._limits.write_timeout) as scope:
                 await self._stream.send_all(part)
-        if scope.cancelled_caught:
-            raise trio.BrokenResourceError("the peer does not read its response")
+            if scope.cancelled_caught:
+                raise trio.BrokenResourceError("the peer does not read its response")
 
     async def _linger(self) -> None:
         """Keep reading for a moment: with unread input, the kernel would reset the connection and lose the answer."""
