@@ -293,7 +293,7 @@ def failure_of(method: str, status: int, found: Mapping[str, Any], target: Targe
         failure.is_failed_read = True
         return failure
     if status == 503:
-        try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"
+        try_ = "see `node status`; containers keep running meanwhile"
         return ApiFailure(status, found, "the cluster accepts no changes now; nothing was changed", try_)
     return ApiFailure(status, found, f"refused: {found.get('code') or status}{field}", _advice(found))
 

@@ -103,6 +103,11 @@ class ClusterUpgrade(
         """Whether the new release has a later format, so that changes pause until all hosts run it."""
         return self.release.feature_level > self.from_level
 
+    @property
+    def may_finish(self) -> bool:
+        """Whether all hosts have had their turn. An upgrade that has finished by itself may still be confirmed."""
+        return self.state == "upgraded" or (self.state == "finished" and self.changes_format)
+
     def may_roll_back(self, feature_level: int) -> bool:
         """Whether the upgrade is not `finished`, and the previous releases can still run at `feature_level`."""
         return self.state != "finished" and feature_level <= self.from_level

@@ -14,7 +14,7 @@ from protocol.ids import NodeId
 
 EXCHANGED_COMMANDS = (
     c.ClaimHost, c.MarkHostDown, c.MarkHostUp, c.ReportHostUpgrade, c.GiveUpgradeTurn, c.EndClusterUpgrade,
-    c.RollBackClusterUpgrade, c.FinishClusterUpgrade,
+    c.RollBackClusterUpgrade,
 )  # fmt: skip
 """The commands that carry an upgrade on. They enter the log of an earlier format, so their encoding never changes."""
 FIRST_EXCHANGING_FORMAT = 4

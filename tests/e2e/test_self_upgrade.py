@@ -235,7 +235,7 @@ def test_shop_of_the_previous_release_takes_orders_throughout_the_upgrade(previo
         started = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"
         before = installed.each_host(started)
         with client.ordering(), ThreadPoolExecutor() as pool:
-            upgrade = pool.submit(installed.upgrade, "h1", bridge)
+            upgrade = pool.submit(installed.upgrade, "h1", bridge, "--finish")
             eventually(lambda: "restarting" in json.dumps(cluster.cluster("h1")["upgrade"]), "a turn", timeout=PATIENCE)
             paused_at = time.monotonic()
             assert upgrade.result().returncode == 0, upgrade.result().stderr

@@ -63,11 +63,9 @@ def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
     elif status == "manual":
         release = "its previous release" if upgrade.is_rollback else f"release {upgrade.release.version}"
         message = MANUAL_UPGRADE_HINTS.get(message, MANUAL_UPGRADE_HINTS["other"]).format(release=release)
-    elif status in ("waiting", "ready") and upgrade.changes_format and upgrade.state == "finished":
-        status, message = (
-            "skipped",
-            f"it was down or in trouble, and is read-only: run `node host add root@{host.name}`",
-        )
+    elif status in ("waiting", "ready") and upgrade.changes_format and upgrade.may_finish:
+        effect = "changes pause while it runs" if call.state.feature_level == upgrade.from_level else "it is read-only"
+        status, message = "skipped", f"it was down or in trouble, and {effect}: run `node host add root@{host.name}`"
     elif status in ("waiting", "ready") and not upgrade.is_moving and upgrade.state != "failed":
         again = "node upgrade --rollback" if upgrade.is_rollback else "node upgrade ARCHIVE"
         status, message = "skipped", f"it was down, in trouble, or no member yet: run `{again}` again when it is well"
@@ -142,7 +140,7 @@ UPGRADE_ACTIONS = (
         _ACTIVE,
         output="cluster",
         command=lambda call, row, data: FinishClusterUpgrade(),
-        when=lambda call, row: row.upgrade is not None and row.upgrade.state == "upgraded",
+        when=lambda call, row: row.upgrade is not None and row.upgrade.may_finish,
     ),
 )
 """The `cluster` actions that upgrade Corral.

@@ -27,6 +27,7 @@ from node.installation.trial import Trial
 from node.model import ClusterUpgrade, RefusedError, ReleaseArchive, host_of_node
 from node.parts import Part
 from node.peers.rpc import RpcError
+from node.plan.barrier import is_before_barrier
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
@@ -138,7 +139,9 @@ class Upgrader:
             runs_target=target == self.running,
             was_tried=was_tried,
         )
-        return "rest" if step == "tidy" and not self._marker.exists() else step, target
+        # A leader of 0.5 finishes an upgrade before the barrier, too. Until then, a person may need the old release.
+        may_tidy = self._marker.exists() and not is_before_barrier(self.replica.state)
+        return "rest" if step == "tidy" and not may_tidy else step, target
 
     async def _act(self) -> None:
         (step, target), upgrade = self._plan(), self.replica.state.cluster.upgrade

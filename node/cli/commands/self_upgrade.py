@@ -27,6 +27,9 @@ UNREACHABLE_TIMEOUT = 300.0
 
 This covers its restart, even if the new release fails and the node falls back to the old release.
 """
+BARRIER_TIMEOUT = 60.0
+"""Seconds to wait for the migration after the last host; it waits half as long for a dead one."""
+FIRST_FORMAT_WITH_ARCHIVES = 6
 IN_PROGRESS_STATES = ("upgrading", "rolling-back")
 Json = dict[str, Any]
 
@@ -44,7 +47,7 @@ _NEXT_STEPS = {
     "failed": "`node upgrade ARCHIVE` tries again, `node upgrade --rollback` brings all hosts back",
 }
 _NEXT_STEPS_OF_NEW_FORMAT = {
-    "upgraded": "changes pause until you have upgraded the other hosts; `node upgrade --rollback` rolls back",
+    "upgraded": "upgrade the other hosts as it says above, or run `node upgrade --rollback`",
     "failed": "upgraded hosts go back by themselves; then `node upgrade ARCHIVE` tries again",
 }
 
@@ -88,6 +91,13 @@ def command(session: ApiSession, archives: tuple[Path, ...], rollback: bool, fin
     cluster = session.client.get(CLUSTER)
     if "transferleader" not in cluster["actions"]:
         raise CliError("upgrades are for administrators", try_="run this as root on a host")
+    if (
+        archives
+        and cluster["featureLevel"] < FIRST_FORMAT_WITH_ARCHIVES
+        and not _changes_format(cluster["upgrade"] or {})
+    ):
+        try_ = "`scripts/build bridge` makes it; give it to `node upgrade` on a host, as docs/guides/upgrading.md shows"
+        raise CliError("this cluster's release takes only the bridge", None, try_)
     if archives:
         first, *others = _upload(session, archives)
         cluster = _act(session, "upgrade", {"digest": first, "otherDigests": others})
@@ -97,7 +107,7 @@ def command(session: ApiSession, archives: tuple[Path, ...], rollback: bool, fin
         session.printer.one({}, "this cluster has had no upgrade")
         return
     upgrade = _follow(session, cluster)
-    if archives and finish and upgrade["state"] == "upgraded" and not upgrade["changesFormat"]:
+    if archives and finish and upgrade["state"] == "upgraded" and not _changes_format(upgrade):
         upgrade = _act(session, "finishupgrade")["upgrade"]
     _show(session, upgrade)
     if archives and upgrade["state"] == "rolled-back":
@@ -112,7 +122,7 @@ def _finish_or_roll_back(session: ApiSession, cluster: Json, action: str) -> Jso
     """Finish the upgrade or roll it back; CliError if it is not in a state for that."""
     if (upgrade := cluster["upgrade"]) is None:
         raise CliError("this cluster has had no upgrade", try_="`node upgrade ARCHIVE` begins one")
-    if action == "finishupgrade" and upgrade["state"] == "finished":
+    if action == "finishupgrade" and _changes_format(upgrade) and action in cluster["actions"]:
         return cluster
     if action not in cluster["actions"]:
         what = "there is no way back" if action == "rollback" else "there is nothing to finish"
@@ -138,10 +148,10 @@ def _upload(session: ApiSession, paths: tuple[Path, ...]) -> list[str]:
 
 def _follow(session: ApiSession, cluster: Json) -> Json:
     """Show each host's status while the upgrade is in progress, and return the final upgrade record."""
-    answered_at = time.monotonic()
+    answered_at = moved_at = time.monotonic()
 
     def poll() -> PollResult[Json]:
-        nonlocal cluster, answered_at
+        nonlocal cluster, answered_at, moved_at
         try:
             latest = session.client.ask("GET", CLUSTER, is_patient=False)
         except CliError as error:
@@ -152,7 +162,10 @@ def _follow(session: ApiSession, cluster: Json) -> Json:
             # A node that has just started shows older states, while it reads its log.
             cluster = latest if latest["appliedIndex"] >= cluster["appliedIndex"] else cluster
         upgrade = cluster["upgrade"]
-        is_moving = upgrade["state"] in IN_PROGRESS_STATES or _awaits_barrier(upgrade)
+        if is_moving := upgrade["state"] in IN_PROGRESS_STATES:
+            moved_at = time.monotonic()
+        elif _awaits_barrier(upgrade) and all(host["status"] != "manual" for host in upgrade["hosts"]):
+            is_moving = time.monotonic() < moved_at + BARRIER_TIMEOUT
         lines = [
             clean(f"{host['hostName']} {_STATUS_TEXTS.get(host['status'], host['status'])}")
             for host in upgrade["hosts"]
@@ -162,10 +175,12 @@ def _follow(session: ApiSession, cluster: Json) -> Json:
     return follow(session, poll, "the upgrade", "`node upgrade` shows how far it is", default_timeout=math.inf)
 
 
+def _changes_format(upgrade: Json) -> bool:
+    return bool(upgrade.get("changesFormat"))  # After a rollback, 0.5 may answer.
+
+
 def _awaits_barrier(upgrade: Json) -> bool:
-    """Whether only the migration is left, and no host that a person has to upgrade."""
-    is_left = (host["status"] != "done" for host in upgrade["hosts"])
-    return upgrade["state"] == "upgraded" and upgrade["changesFormat"] and not any(is_left)
+    return upgrade["state"] == "upgraded" and _changes_format(upgrade)
 
 
 def _show(session: ApiSession, upgrade: Json) -> None:
@@ -185,8 +200,10 @@ def _show(session: ApiSession, upgrade: Json) -> None:
         ),
     ]
     printer.one({"id": upgrade["digest"], **upgrade}, "\n".join(lines))
-    steps = _NEXT_STEPS_OF_NEW_FORMAT if upgrade["changesFormat"] else _NEXT_STEPS
+    steps = _NEXT_STEPS_OF_NEW_FORMAT if _changes_format(upgrade) else _NEXT_STEPS
     if state == "failed":
         raise CliError("the upgrade has stopped", clean(upgrade["message"]), steps[state])
+    if _awaits_barrier(upgrade):
+        raise NotConverged("changes pause until all hosts run the new release", None, steps[state])
     if state in steps:
         session.note(steps[state])

@@ -89,7 +89,7 @@ def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done
 def finish_cluster_upgrade(txn: Txn, command: FinishClusterUpgrade) -> Done:
     """Confirm an upgrade that is in the state `upgraded`. Afterwards it can no longer be rolled back."""
     upgrade = _latest(txn)
-    if upgrade.state != "upgraded":
+    if not upgrade.may_finish:
         raise RefusedError("Conflict", f"an upgrade is finished when it is upgraded; this one is {upgrade.state}")
     return _put(txn, replace(upgrade, state="finished"))
 

@@ -5,6 +5,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from node import commands as c
+from node.config import FEATURE_LEVEL
 from tests.fakes.releases import fake_archive
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -47,3 +48,18 @@ def test_archives_must_be_intact_of_one_release_and_one_for_each_architecture(ty
         assert f"{other} does not fit the others" in typed("upgrade", f"{tmp_path}/a", f"{tmp_path}/{other}").err
     (tmp_path / "a.sha256").write_text(f"{'0' * 64}  a\n")
     assert "a does not match a.sha256" in typed("upgrade", f"{tmp_path}/a").err
+
+
+def test_change_of_format_that_waits_for_a_person_is_not_finished(served: Served, typed: Typed) -> None:
+    node, release = served.replica.state.hosts[1].node, replace(START.release, feature_level=FEATURE_LEVEL + 1)
+    served.replica.apply(replace(START, source=node, release=release))
+    served.replica.apply(c.ReportHostUpgrade(node=node, number=1, status="manual", message="deb"))
+    served.replica.apply(c.EndClusterUpgrade(number=1))
+    result = typed("upgrade", "--finish")
+    assert (result.code, "changes pause until all hosts run the new release" in result.err) == (3, True)
+    assert typed("upgrade", "--rollback", "--no-wait", "--json").json["state"] == "rolling-back"
+
+
+def test_cluster_of_a_release_without_archives_is_sent_to_the_bridge(served: Served, typed: Typed) -> None:
+    served.replica.restore(replace(served.replica.state, feature_level=5))
+    assert "`scripts/build bridge`" in typed("upgrade", "/dev/null").err

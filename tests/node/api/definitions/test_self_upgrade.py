@@ -69,7 +69,7 @@ async def test_upgrade_is_audited_by_its_digest_and_names_the_hosts_that_are_lef
     replica.apply(c.EndClusterUpgrade(number=1))
     hosts = (await client.get(CLUSTER)).body["upgrade"]["hosts"]
     assert [host["status"] for host in hosts] == ["manual", "manual", "skipped"]
-    for host, words in zip(hosts, ("apt install", "docker run", "node upgrade ARCHIVE"), strict=True):
+    for host, words in zip(hosts, ("apt install", "docker run", "node host add root@h3"), strict=True):
         assert words in host["message"]
     assert (await client.post(f"{CLUSTER}?action=finishupgrade")).body["upgrade"]["state"] == "finished"
 

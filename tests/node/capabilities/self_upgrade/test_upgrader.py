@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 from msgspec.structs import replace
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 from node import commands as c
 from node.capabilities.self_upgrade.archive_store import UpgradeStore
 from node.capabilities.self_upgrade.upgrader import PROVEN_AFTER, Upgrader
+from node.config import FEATURE_LEVEL
 from node.installation.layout import INSTALLED_BY, InstallDir
 from node.model import RefusedError
 from node.peers.file_transfer import PART_BYTES, PART_REQUEST
@@ -83,6 +85,21 @@ async def restarted(folder: Path) -> tuple[Replica, InstallDir, Path, Path]:
     assert upgrader.trial is not None
     assert upgrader.trial.release == new
     return replica, place, old, new
+
+
+async def test_old_release_stays_until_the_barrier_even_if_its_leader_has_finished(
+    autojump_clock: object, tmp_path: Path
+) -> None:
+    replica, place, old, new = await restarted(tmp_path)
+    replica.restore(msgspec.structs.replace(replica.state, feature_level=FEATURE_LEVEL - 1))
+    async with daemon(replica, new):
+        await until(lambda: replica.status == "done", seconds=60)
+        replica.apply(c.EndClusterUpgrade(number=1))
+        replica.apply(c.FinishClusterUpgrade())
+        await trio.sleep(600)
+        assert place.releases() == [old, new]
+        replica.apply(c.MigrateState(level=FEATURE_LEVEL))
+        await until(lambda: place.releases() == [new], seconds=600)
 
 
 async def test_current_moves_once_the_new_release_is_healthy_and_the_old_one_goes_at_the_finish(

@@ -9,7 +9,7 @@ from node import commands as c
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, CorralRelease, Refused, ReleaseArchive, State
 from node.plan.authorization import authorize_command
-from node.plan.barrier import are_changes_paused
+from node.plan.barrier import are_changes_paused, may_propose
 from node.plan.leader.self_upgrade import CATCH_UP_TIMEOUT_MS, STEP_TIMEOUT_MS, Step, plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, decode_state, encode_state, state_digest
@@ -142,6 +142,10 @@ def test_in_a_change_of_format_the_other_learners_follow_the_first_together() ->
             assert (plan(state), are_changes_paused(state)) == ((), True)
             state = reported(state, "done", each)
     assert turns == [(4,), (5, 6, 7), (2,), (3,), (1,)]
+    assert (may_propose(state, c.FinishClusterUpgrade()), may_propose(state, c.RollBackClusterUpgrade())) == (
+        False,
+        True,
+    )
 
 
 def test_way_back_leads_to_the_release_before_all_unfinished_upgrades() -> None:
