@@ -71,6 +71,7 @@ def test_last_host_that_leaves_by_force_takes_its_folders_along(light: LightClus
 
 def test_host_whose_daemon_is_stopped_leaves_only_by_force(light: LightCluster) -> None:
     (node,) = light.make(1)
+    eventually((node.run / "dns.sock").exists, "the DNS server has started")
     light.kill(node)
     leave = ("leave", "--socket", str(node.run / "api.sock"), "--engine", "memory")
     says(run_node(*leave, "--yes"), 1, "does not run", "node leave --force`")

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from node.cli.joining.join import JoinRefusedError, JoinSettings, _check_this_host, join_cluster, probe_address
-from node.config import Folders
+from node.config import FEATURE_LEVEL, Folders
 from node.engine.memory import MemoryEngine
 from protocol.ids import NodeId, new_node_id
 from protocol.join import Endpoint, encode_join_info
@@ -87,7 +87,9 @@ async def test_authority_that_somebody_appends_to_the_clusters_is_not_trusted(tm
             pass
 
     peer = Endpoint("127.0.0.1", listener.socket.getsockname()[1])
-    info = msgspec.structs.replace(INFO, ca=ca_pem() + ca_pem("d" * 32), peers=(peer,), clock=time.time())
+    info = msgspec.structs.replace(
+        INFO, ca=ca_pem() + ca_pem("d" * 32), peers=(peer,), clock=time.time(), feature_level=FEATURE_LEVEL
+    )
 
     async def fetch(url: str) -> bytes:
         return encode_join_info(info)

@@ -91,10 +91,14 @@ async def test_warning_of_a_host_counts() -> None:
     assert await asks_first(state, ())
 
 
-@pytest.mark.parametrize("mounts", [OWN, (), ("db:/var/lib/mysql",)])
+@pytest.mark.parametrize("mounts", [(), ("db:/var/lib/mysql",), ("/srv/other:/var/lib/mysql",)])
 async def test_upgrade_asks_first(mounts: tuple[str, ...]) -> None:
     assert await asks_first(migrated(server(SYSTEM)), mounts)
     assert not await asks_first(migrated(server(())), mounts)
+
+
+async def test_upgrade_that_mounts_the_same_folder_does_not_ask() -> None:
+    assert not await asks_first(migrated(server(SYSTEM)), OWN)
 
 
 @pytest.mark.parametrize("kind", KINDS)
