@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import urllib3  # noqa: F401  Its import binds a socket, and a lazy import would do that inside a test.
 from trio._core import _run as trio_run
 from trio._core._run import SystemClock
 

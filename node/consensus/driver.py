@@ -475,6 +475,11 @@ class Consensus(LocalReplica):
 
         After a RemoveHost, this also waits briefly for that host to lose its vote.
         """
+        if not self.has_state:  # Only the state tells whether the leader has this release's format.
+            with trio.move_on_after(timeout):
+                await self.wait_state()
+            if not self.has_state:
+                raise Unavailable("this host takes no changes before it has the cluster's state; try again shortly")
         if why := self._why_paused(command):
             raise Unavailable(why, retry_after=PAUSE_RETRY)
         done = await self._proposals.submit(command, timeout=timeout)

@@ -99,10 +99,16 @@ async def test_submit_raises_the_states_refusal(autojump_clock: MockClock) -> No
         assert (refused.value.code, refused.value.field) == ("NotUnique", "name")
 
 
-async def test_submit_is_unavailable_when_no_leader_is_known_in_time(autojump_clock: MockClock) -> None:
-    async with running(make_consensus(SimDisk(founded_disk().rng, slowness=0.0))) as consensus:
+@pytest.mark.parametrize("has_state", [True, False])
+async def test_submit_is_unavailable_when_no_leader_is_known_in_time(
+    has_state: bool, autojump_clock: MockClock
+) -> None:
+    disk = two_voters() if has_state else SimDisk(founded_disk().rng, slowness=0.0)
+    async with running(make_consensus(disk)) as consensus:
         start = trio.current_time()
-        with pytest.raises(Unavailable, match="no leader is known here"):
+        with pytest.raises(
+            Unavailable, match="no leader is known here" if has_state else "before it has the cluster's"
+        ):
             await consensus.submit(stack("shop"), timeout=3.0)
         assert 3.0 <= trio.current_time() - start < 4.0
 
