@@ -231,7 +231,7 @@ class ReleasesStory:
         """Kill the leader, any host or all of them, when the first host has taken a step of the barrier."""
         if step in self._kill_at and (step == "written" or self.barrier is not None):
             self._kill_at.remove(step)
-            running = self._running()
+            running = [(host, run) for host, run in self._running() if host.release == "later"]
             leaders = [(host, run) for host, run in running if run.is_leader]
             for host, run in self.rng.choice([leaders, leaders, [self.rng.choice(running)], running]):
                 self._note("kill", host, "at the step", step)
@@ -243,7 +243,11 @@ class ReleasesStory:
     async def _start_again(self, host: Host, killed: Run) -> None:
         await killed.ended.wait()
         await trio.sleep(self.rng.choice([0.2, 1.0, 3.0]))
-        self._start(host, host.release)
+        if self.barrier is not None and self.rng.random() < 0.3:  # Perhaps it has the entry, and no snapshot yet.
+            self._start(host, "this")
+            await trio.sleep(2)
+            await self._end(host)
+        self._start(host, "later")
 
     async def _bring_back_old_release(self) -> None:
         """Somebody starts the earlier release again: it must say why it does not go on, and do no harm."""

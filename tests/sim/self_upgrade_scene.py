@@ -59,7 +59,9 @@ class SelfUpgradeStory:
         self.voters = self.rng.sample(self.machines, 1 if count < 3 else 3 if count < 7 else 5)
         self.leader, self.now = self.voters[0], 1000
         self.late: list[c.SingleCommand] = []
-        self.is_calm, self.has_changed_format = False, level < FEATURE_LEVEL
+        self.is_calm = False
+        self.companions: set[int] = set()
+        """The learners whose last turn was together with another host."""
 
     @property
     def trace(self) -> str:
@@ -76,10 +78,8 @@ class SelfUpgradeStory:
         for act in self.rng.choices(acts, (10, 25, 2, 1, 2), k=600):
             act()
             self.now += self.rng.randrange(500)
-            away = [each for each in self.machines if each.trying is not None]
-            assert len(away) <= 1 or (self.has_changed_format and sum(each in self.voters for each in away) <= 1), (
-                "two hosts restart at once"
-            )
+            away = [each for each in self.machines if each.trying is not None and each.id not in self.companions]
+            assert len(away) <= 1, "two hosts restart at once"
             lowest = min(level_of(each.running) for each in self.machines)
             assert lowest >= self.state.feature_level, "a host runs a release that cannot read the state"
         self._settle()
@@ -144,6 +144,8 @@ class SelfUpgradeStory:
             if isinstance(step, c.GiveUpgradeTurn):
                 self._check_turn(next(each for each in self.machines if each.id == step.host_id))
                 assert not {each.id for each in self.voters} & set(step.others), "voters restart together"
+                assert self.upgrade.changes_format or not step.others, "hosts restart together without need"
+                self.companions = self.companions - {step.host_id} | set(step.others)
                 self.late.append(step)
             self._submit(step)
         dead_for = {each.node: WAIT_FOR_DEAD for each in self.machines if not each.is_on}
