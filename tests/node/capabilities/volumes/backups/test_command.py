@@ -33,6 +33,11 @@ def run(request, tmp_path):
         *("for a in 1 2; do false && true; true; done", "if true; then false && true; true; fi"),
         *("(false && true; true)", "case a in a) false && true; true;; esac", "f() { false && true; true; }; f"),
         *("true && false >$PGDATA/a && true; true", "true && false | false && true; true"),
+        *("for a in false true; do $a; done && true", "(false; true) && true", "{ false; true; } >&2 && true"),
+        *("f() { false; true; }; f && true", "if true; then false; true; fi && true", "(a=$(false); true) && true"),
+        *("for a in false true; do $a | true; done && true", "{ (false; true); true; } && true"),
+        *("{ false <<END\ntext\nEND\ntrue; } && true", "case a in a) false; true;; esac && true"),
+        *("false & true & wait", "for a in false true; do $a >$PGDATA/$a & done; wait", "false & wait $!"),
         "false <<END && true\ntext\nEND\ntrue",
         *("a=$(false); true", "echo $(false)", 'echo "a $(false; true)"', "echo `false`", "export a=$(false)"),
         *("echo $(false && true; true)", "for a in $(false); do true; done", "echo $(echo $(false))"),
@@ -55,6 +60,10 @@ def test_command_fails_with_any_of_its_steps(run, command):
         *("[ -f /none ] && false && false; echo a", "cd / && [ -f /none ] && false; echo a", "! true && false; echo a"),
         *("[ -f /none ] 2>&1 && false; echo a", "command -v none >/dev/null && a=b; echo a"),
         *("for a in 1 2; do [ -f /none ] && false && false; done; echo a", "a=b && c=$a && echo $c >&1 && echo d"),
+        *("for a in 1 2; do echo $a; done && (cd /; echo b) && echo c", "{ false || true; a=$(echo b); } && echo $a"),
+        *("f() { false && true; }; if f; then false; fi; echo a", "f() { A=b true; echo $1; }; f a && f b"),
+        *("{ read a <<END\ntext\nEND\necho $a; } && echo b", 'echo "$(echo a;echo b)" $(echo c) `echo d` && echo e'),
+        "echo a & true & wait; echo b",
         "read a <<END && echo $a\n$(echo b) && c\nEND\necho d",
         "read a <<'END'\n$(false) && c\nEND\necho $a",
     ],
@@ -73,7 +82,9 @@ def test_good_pipe_succeeds_unless_no_shell_could_tell(run, tmp_path):
 
 def test_bash_still_reads_a_file_in_a_substitution(run, tmp_path):
     (tmp_path / "names").write_text("shop")
-    plain = subprocess.run([tmp_path / "sh", "-c", command := f"echo $(< {tmp_path}/names)"], capture_output=True)
+    plain = subprocess.run(
+        [tmp_path / "sh", "-c", command := f"echo $(< {tmp_path}/names) && echo a"], capture_output=True
+    )
     assert run(command).stdout == plain.stdout.decode()
 
 
