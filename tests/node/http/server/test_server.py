@@ -16,7 +16,7 @@ from trio.testing import MockClock, memory_stream_pair
 
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.http.server.messages import HttpLimits, Request, Response
-from node.http.server.server import ConnectionPool, serve
+from node.http.server.server import SEND_CHUNK_BYTES, ConnectionPool, serve
 
 log = logging.getLogger(__name__)
 
@@ -172,6 +172,25 @@ async def test_server_closes_a_connection_that_says_nothing(autojump_clock: Mock
     async with connected() as stream:
         assert await stream.receive_some() == b""
         assert trio.current_time() == pytest.approx(SMALL.head_timeout)
+
+
+async def test_slow_reader_gets_a_large_answer_whole(autojump_clock: MockClock) -> None:
+    async def download(request: Request) -> Response:
+        return Response(200, b"\0" * 3 * SEND_CHUNK_BYTES, ())
+
+    ours, theirs = memory_stream_pair()
+    deliver = theirs.send_stream.send_all_hook
+
+    async def deliver_slowly() -> None:
+        await trio.sleep(SMALL.write_timeout - 1)
+        await deliver()
+
+    theirs.send_stream.send_all_hook = deliver_slowly
+    await ours.send_all(b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+    await ConnectionPool(download, SMALL).run(theirs)
+    with trio.fail_after(1):
+        received = b"".join([each async for each in ours])
+    assert received.count(0) == 3 * SEND_CHUNK_BYTES
 
 
 async def test_server_drops_a_peer_that_does_not_read_its_answer(autojump_clock: MockClock) -> None:
