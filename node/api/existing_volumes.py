@@ -176,9 +176,15 @@ async def _check_upgrades(call: Call, command: c.AnyCommand) -> None:
         raise ApiError("MaxLimitExceeded", f"{detail}: deploy this change in several steps")
 
 
+def _upgraded(service: Service, upgrade: c.UpgradeService) -> Service:
+    """Return a service with the launch configs that it has after an upgrade."""
+    sidekicks = {lowercase(each.name): each for each in (*service.sidekicks, *upgrade.sidekicks)}
+    return replace(service, launch=upgrade.launch, sidekicks=tuple(sidekicks.values()))
+
+
 def _mends(service: Service, upgrade: c.UpgradeService) -> bool:
-    named = {lowercase(each.name): each for each in (*service.sidekicks, *upgrade.sidekicks)}
-    after = effective_launches(upgrade.launch, tuple(named.values()))
+    upgraded = _upgraded(service, upgrade)
+    after = effective_launches(upgraded.launch, upgraded.sidekicks)
     return follows_advice(effective_launches(service.launch, service.sidekicks), after)
 
 
@@ -263,9 +269,7 @@ def _units_in(state: State, command: c.AnyCommand) -> Iterator[_Unit]:
         case c.CreateService() if stack := state.stacks.get(command.stack_id):
             yield _unit_of(stack, command.name, command)
         case c.UpgradeService() if service := state.services.get(command.id):
-            sidekicks = {lowercase(each.name): each for each in (*service.sidekicks, *command.sidekicks)}
-            upgraded = replace(service, launch=command.launch, sidekicks=tuple(sidekicks.values()))
-            unit = _unit_of(state.stacks[service.stack_id], service.name, upgraded)
+            unit = _unit_of(state.stacks[service.stack_id], service.name, _upgraded(service, command))
             previous = effective_launches(service.launch, service.sidekicks)
             yield unit._replace(previous=previous)
         case c.CreateStack():
