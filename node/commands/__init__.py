@@ -40,6 +40,7 @@ from node.commands.swarm import *
 from node.commands.upgrades import *
 from node.commands.volume_backups import *
 from node.commands.volume_moves import *
+from node.commands.volumes import *
 
 MAX_COMMAND_BYTES = 1024 * 1024
 MAX_NESTED_LEVELS = 100

@@ -170,19 +170,6 @@ class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_field
     """Whether to record the copies like those that a global service has left, which attract other services last."""
 
 
-class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Remove the volume or bind-mounted folder `name` from the data that the cluster records for a host.
-
-    This is sent when a user removes the volume or gives up the folder. Containers are then no longer placed on that
-    host for the sake of this data.
-    """
-
-    SUBMITTED_BY = "user"
-
-    host_id: int
-    name: str
-
-
 class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Mark a host as down, after gossip has considered it dead for long enough."""
 

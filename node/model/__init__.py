@@ -37,3 +37,4 @@ from node.model.traffic import *
 from node.model.upgrades import *
 from node.model.volume_backups import *
 from node.model.volume_moves import *
+from node.model.volumes import *

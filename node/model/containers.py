@@ -139,6 +139,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """The status that the container's host last reported."""
     health: Health | None = None
     """None: no host has told of a health check yet."""
+    volume_ids: tuple[int, ...] = ()
+    """The volumes that it mounts, also through `volumes_from`; resolved when it is placed."""
     anonymous_volumes: dict[str, str] = {}
     """Anonymous volumes with data, reported by its host or inherited: path in the container → volume name."""
     build: ImageBuild | None = None

@@ -33,6 +33,7 @@ from node.model.secrets import Certificate, EnvironmentKey, Registry, RegistryCr
 from node.model.services import Service
 from node.model.stacks import Stack
 from node.model.volume_backups import BackupRepository, VolumeTask
+from node.model.volumes import Volume
 from protocol.ids import NodeId
 
 AnyRow = Row | AuditRow | History
@@ -71,6 +72,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     domain_certificates: dict[int, DomainCertificate] = {}
     backup_repositories: dict[int, BackupRepository] = {}
     machines: dict[int, CloudMachine] = {}
+    volumes: dict[int, Volume] = {}
     volume_tasks: dict[int, VolumeTask] = {}
     catalog_sources: dict[int, CatalogSource] = {}
     second_factors: dict[int, SecondFactor] = {}
@@ -133,6 +135,7 @@ Table = Literal[
     "domain_certificates",
     "backup_repositories",
     "machines",
+    "volumes",
     "volume_tasks",
     "catalog_sources",
     "second_factors",

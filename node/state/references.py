@@ -18,13 +18,14 @@ from node.model import (
     LoginProvider,
     State,
     Table,
+    Volume,
     VolumeTask,
 )
 from node.state.txn import Txn
 
 _NOT_PURGED = (
     AuditRow, ControlPlane, DomainCertificate, DomainIssuer, EnvironmentKey, ExternalAccount, History, LoginProvider,
-    GitSource, VolumeTask,
+    GitSource, Volume, VolumeTask,
 )  # fmt: skip
 """Rows that are never `removed`: the modules for audit, secrets, logins and history drop them directly."""
 

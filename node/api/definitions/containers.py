@@ -36,7 +36,7 @@ from node.api.definitions.volumes import prepare_volumes
 from node.api.derived.conditions import CONDITION, container_condition, describe_unknown_condition
 from node.api.derived.container_states import container_message
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
-from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
+from node.api.derived.rows import Label, ListedVolume, mounts_of, ports_of, volumes_on
 from node.commands import AnyCommand, CreateContainer, RestartContainer, SetContainerDesired, UpdateContainer
 from node.http.server.errors import ApiError
 from node.model import Container, Host, Service
@@ -179,7 +179,7 @@ def _labels(call: Call, row: Container) -> Iterator[Label | None]:
     return labels_named(call, row.environment_id, row.launch.labels)
 
 
-def _volumes(call: Call, row: Container) -> Iterator[Volume | None]:
+def _volumes(call: Call, row: Container) -> Iterator[ListedVolume | None]:
     yield from prepare_volumes(call.index, row.host_id or 0)
     known = call.index.found(volumes_on, row.host_id or 0)
     numbers = dict.fromkeys(mount.volume_id for mount in mounts_of(row))

@@ -25,7 +25,7 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE
 from node.api.derived.index import Index
 from node.api.derived.rows import (
     HostPart,
-    Volume,
+    ListedVolume,
     VolumeLister,
     all_volumes,
     find_volume,
@@ -71,7 +71,7 @@ def _own(call: Call) -> VolumeLister:
     return lambda host_id: [name for name, each in _on_disk(call, host_id).items() if each.is_own]
 
 
-def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None]:
+def volumes_of(call: Call, host_id: int | None = None) -> Iterator[ListedVolume | None]:
     """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
     yield from prepare_users(call.index)
     yield from call.index.precompute(_last_backups)
@@ -86,7 +86,7 @@ async def _refresh(call: Call, text: str | None) -> None:
     await call.node.volumes.refresh([row for row in hosts if row and row.up and may_see_owned(call, row)])
 
 
-def _state_of(row: Volume) -> str:
+def _state_of(row: ListedVolume) -> str:
     states = {mount_state(mount) for mount in row.mounts}
     if row.removed is not None:
         return "removed"
@@ -105,7 +105,7 @@ def _user_values(state: State, user: VolumeUser) -> Values:
     return {**named, "forRollback": user.is_for_rollback}
 
 
-def _values(call: Call, row: Volume) -> Values:
+def _values(call: Call, row: ListedVolume) -> Values:
     values = common_values(row, kind="volume", owner=row.environment_id, state=_state_of(row))
     is_path, instance = is_folder(row.name or ""), _instance_of(call, row)
     launch_driver = row.mounts[0].container.launch.volume_driver if row.mounts else None
@@ -131,21 +131,21 @@ def _values(call: Call, row: Volume) -> Values:
     }
 
 
-def _pools_of(call: Call, row: Volume) -> list[HostPart]:
+def _pools_of(call: Call, row: ListedVolume) -> list[HostPart]:
     host = call.state.hosts.get(row.host_id)
     return [] if host is None else [host_part(host, "storagePool")]
 
 
-def _instance_of(call: Call, row: Volume) -> Container | None:
+def _instance_of(call: Call, row: ListedVolume) -> Container | None:
     return row.mounts[0].container if row.mounts and row.name is None else None
 
 
-def _claim_against_removal(state: State, row: Volume) -> VolumeClaim | None:
+def _claim_against_removal(state: State, row: ListedVolume) -> VolumeClaim | None:
     host, name = state.hosts.get(row.host_id), row.engine_name or row.name or ""
     return None if host is None else blocking_claim(host, [name], "removal", state.volume_tasks.values())
 
 
-async def _check_unused(state: State, row: Volume) -> None:
+async def _check_unused(state: State, row: ListedVolume) -> None:
     index = Index(state)
     await finish(prepare_volumes(index, row.host_id))
     latest = index.found(volumes_on, row.host_id).get(row.id) or msgspec.structs.replace(row, holders=())
@@ -171,7 +171,7 @@ async def _check_not_foreign(call: Call, host: Host, name: str) -> None:
         call.require_host_privileges(host.environment_id, "removing a volume that may not be Corral's", "name")
 
 
-def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
+def _remove(call: Call, row: ListedVolume, data: Input | None = None) -> Deferred:
     """Remove a volume from Docker first, then from the state: the other order could leave it orphaned."""
 
     async def remove(access: object) -> ForgetVolume:

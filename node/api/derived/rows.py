@@ -86,7 +86,7 @@ class Mount(DerivedRow, frozen=True, gc=False, kw_only=True):
     """`ro` or `rw`."""
 
 
-class Volume(DerivedRow, frozen=True, gc=False, kw_only=True):
+class ListedVolume(DerivedRow, frozen=True, gc=False, kw_only=True):
     """A directory or volume on a host, with its mounts."""
 
     host_id: int
@@ -186,7 +186,7 @@ def _mount(row: Container, place: int, text: str) -> Mount:
     )
 
 
-def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Volume]]:
+def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, ListedVolume]]:
     """Return a host's volumes by id: those that its containers use, and those recorded as left behind on it."""
     found: dict[int, list[Mount]] = {}
     steps = count(1)
@@ -207,7 +207,7 @@ def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Vo
     return volumes
 
 
-def _without_mounts(index: Index, host_id: int) -> Iterator[Volume]:
+def _without_mounts(index: Index, host_id: int) -> Iterator[ListedVolume]:
     """Yield what containers have left on a host, and the anonymous volumes that only their images declare."""
     host = index.state.hosts.get(host_id)
     if host is None or host.removed is not None:
@@ -226,10 +226,10 @@ def _without_mounts(index: Index, host_id: int) -> Iterator[Volume]:
                 yield msgspec.structs.replace(_unmounted_volume(host, name), name=None, path=path, holders=(row,))
 
 
-def _unmounted_volume(host: Host, name: str) -> Volume:
+def _unmounted_volume(host: Host, name: str) -> ListedVolume:
     """Return a volume without mounts. Its creation time is unknown, so that of its host is used."""
     number = volume_id(host.id, host.environment_id, name)
-    return Volume(
+    return ListedVolume(
         id=number,
         environment_id=host.environment_id,
         created=host.created,
@@ -245,7 +245,7 @@ VolumeLister = Callable[[int], Iterable[str]]
 """A function that takes a host id, and returns the names of the Docker volumes that Corral has created there."""
 
 
-def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dict[int, Volume]:
+def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dict[int, ListedVolume]:
     """Return the volumes that a host has and the state does not know, such as caches and old copies."""
     host, known = index.state.hosts.get(host_id), index.found(volumes_on, host_id)
     rows = (
@@ -255,7 +255,7 @@ def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dic
     return {row.id: row for row in rows if row.engine_name not in names}
 
 
-def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterator[Volume | None]:
+def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterator[ListedVolume | None]:
     """Yield the volumes of a host ordered by id, with pauses.
 
     These are the volumes that the cluster state knows, and the further ones that `on_disk` lists for the host.
@@ -265,13 +265,13 @@ def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterat
     yield from map(found.get, sorted(found))
 
 
-def all_volumes(index: Index, on_disk: VolumeLister = lambda host_id: ()) -> Iterator[Volume | None]:
+def all_volumes(index: Index, on_disk: VolumeLister = lambda host_id: ()) -> Iterator[ListedVolume | None]:
     """Yield all volumes ordered by id, host by host, with pauses."""
     for host_id in sorted({*index.state.hosts, *index.containers_of_host}):
         yield from volumes_of_host(index, host_id, on_disk)
 
 
-def find_volume(index: Index, number: int, on_disk: VolumeLister = lambda host_id: ()) -> Volume | None:
+def find_volume(index: Index, number: int, on_disk: VolumeLister = lambda host_id: ()) -> ListedVolume | None:
     """Return the volume whose id is `number`, or None.  Only the host that is encoded in the id is searched."""
     known = index.found(volumes_on, host_of_volume(number)).get(number)
     if known is not None and known.removed is None:
@@ -279,11 +279,11 @@ def find_volume(index: Index, number: int, on_disk: VolumeLister = lambda host_i
     return _untracked_volumes(index, host_of_volume(number), on_disk).get(number, known)
 
 
-def _volume(number: int, mounts: tuple[Mount, ...], *, is_remembered: bool) -> Volume:
+def _volume(number: int, mounts: tuple[Mount, ...], *, is_remembered: bool) -> ListedVolume:
     first = mounts[0]
     holders = tuple({each.container.id: each.container for each in mounts if each.removed is None}.values())
     name = first.source or first.container.anonymous_volumes.get(first.path)
-    return Volume(
+    return ListedVolume(
         id=number,
         environment_id=first.environment_id,
         created=min(mount.created for mount in mounts),

@@ -11,7 +11,7 @@ from typing import Literal
 import msgspec
 
 from node.api.derived.index import Index
-from node.api.derived.rows import Volume
+from node.api.derived.rows import ListedVolume
 from node.model import Container, Service
 from node.state.launch_history import earlier_launches
 from node.state.resources.volumes import local_volumes, sources_of
@@ -35,7 +35,7 @@ def prepare_users(index: Index) -> Iterator[None]:
     yield from index.precompute(homes_by_name)
 
 
-def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
+def users_of(index: Index, volume: ListedVolume) -> Iterator[VolumeUser]:
     """Yield the users of a volume, services first.
 
     Services do not count as users of an outdated copy, which a move to another host has left behind. Containers
@@ -46,7 +46,7 @@ def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
     return chain(() if copy_status(index, volume) == "outdated" else named, map(VolumeUser, holders))
 
 
-def copy_status(index: Index, volume: Volume) -> Literal["incomplete", "outdated"] | None:
+def copy_status(index: Index, volume: ListedVolume) -> Literal["incomplete", "outdated"] | None:
     """Return whether `volume` is a by-product of moving a volume between hosts, and which.
 
     `incomplete` is the copy still being written on the target, `outdated` the copy left on the source, and None an

@@ -67,7 +67,7 @@ This bounds the check for dependency cycles, which may follow all dependencies o
 """
 
 WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
-    Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),
+    Container: frozenset({"anonymous_volumes", "health", "ports", "seen", "volume_ids"}),
     EnvironmentKey: frozenset({"copies"}),
     GitSource: frozenset({"deployments"}),
     Host: frozenset(
