@@ -117,7 +117,6 @@ class Kind(IntEnum):
     """Ask a host for its part of a debug bundle: node.capabilities.monitoring.bundles."""
     COMPOSE_CONTAINERS = 88
     """Ask a host for Docker Compose's containers of the named project: node.capabilities.volumes.inventory."""
-    IMAGE_VOLUMES = 89
     """Ask a host which volumes the named images declare: node.capabilities.volumes.inventory."""
 
 

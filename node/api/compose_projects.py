@@ -1,38 +1,30 @@
 """Refuses new services from compose files while Docker Compose has a project of their stack's name with data.
 
-The stack would start a second database beside the project's, or an empty one. node.api.existing_volumes cannot see that
-in an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a
-project over safely. A host that does not answer may have such a project, so it refuses every service that would get an
-anonymous volume, from its own configuration or from its image.
+The stack would start a second database beside the project's, or an empty one. The search for volumes cannot see that in
+an anonymous volume, or in a relative path, which the stack keeps in a volume. `node compose up --adopt` takes a project
+over safely.
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
 from functools import cache
-from posixpath import normpath
 from typing import NamedTuple
-
-import trio
 
 from node import commands as c
 from node.api.calls.call import Call
-from node.api.existing_volumes import awaited_hosts, check_none_silent, silent_hosts
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import Host, LaunchConfig, PullTask, ServiceConfig
+from node.model import Host, ServiceConfig
 from node.ports import ComposeContainer
 from node.runtime.checkpoints import with_checkpoints
 from node.state.resources.volumes import (
-    MAX_NAME,
     comparable_name,
     is_folder,
-    local_data,
     may_lose_data,
-    mounts_with_targets,
     sources_of,
 )
-from node.state.rules.databases import database_kind
+from node.state.rules.affinity import pinned_host
+from node.state.rules.databases import is_known_server
 from node.state.rules.privileges import ANONYMOUS_VOLUME
-from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 
 IGNORE_COMPOSE = "ignoreCompose"
@@ -41,10 +33,6 @@ REQUIRE_ALL_HOSTS = "requireAllHosts"
 """The query parameter with which every silent host refuses: for a client that has pinned the services on its own."""
 MAX_NAMED = 8
 """Most containers, and most volumes and folders of each, that an error names."""
-MAX_PULLED = 16
-"""Most images that one request pulls."""
-PULL_TIMEOUT = 15.0
-"""Seconds that a request waits for its pulls, which go on afterwards. Clients give up after 30."""
 
 
 class _Creation(NamedTuple):
@@ -73,7 +61,7 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
         return
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
-    await _check_silent_hosts(call, command, new, hosts, replies.keys())
+    _check_silent_hosts(call, new, hosts, replies.keys())
     if call.query.get(IGNORE_COMPOSE) == "true":
         return
     found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()))
@@ -112,71 +100,20 @@ def _names_of(services: Iterable[ServiceConfig]) -> set[str]:
     return {comparable_name(name) for each in services for name in (each.name, *(one.name for one in each.sidekicks))}
 
 
-async def _check_silent_hosts(
-    call: Call, command: c.SingleCommand, new: _Creation, hosts: Sequence[Host], answered: Set[int]
-) -> None:
-    """Raise ApiError if a service with an anonymous volume must wait for a host whose id is not in `answered`.
+def _check_silent_hosts(call: Call, new: _Creation, hosts: Sequence[Host], answered: Set[int]) -> None:
+    """Raise ApiError if a host may have data of the stack that the search for volumes would not wait for.
 
-    The other hosts tell which volumes an image declares, after a pull if necessary. An unknown image is refused.
+    That is so if the client has pinned the services on its own, or if a database has no volume or folder.
     """
-    if not (silent := silent_hosts(hosts, answered)):
-        return
-    if call.query.get(REQUIRE_ALL_HOSTS) == "true":
-        check_none_silent(silent, f"data of the stack {new.stack}")
-    at_risk = [
-        (service, launch, allowed)
-        async for service in with_checkpoints(each for each in new.services if runs_containers(each))
-        if (allowed := awaited_hosts(launches_of(service.launch, service.sidekicks), silent))
-        for launch in launches_of(service.launch, service.sidekicks)
-        if not (launch.is_balancer or may_lose_data(launch))
-    ]
-    images, others = {launch.image for _, launch, _ in at_risk}, [host for host in hosts if host.id in answered]
-    declared = await call.node.volumes.find_image_volumes(others, images)
-    if outcomes := await _pull(call, command, new.environment_id, images - declared.keys()):
-        declared |= await call.node.volumes.find_image_volumes(others, outcomes)
-    async for service, launch, allowed in with_checkpoints(at_risk):
-        if paths := _anonymous_paths(launch, declared.get(launch.image, ())):
-            data = f"the data in {min(paths)[:MAX_NAME]} of {service.name}, if Docker Compose has run it there"
-            check_none_silent(allowed, data)
-        if database_kind(launch.image) and not local_data(launch):  # Its mount may have been dropped from the files.
-            check_none_silent(allowed, f"the data of {service.name}, if Docker Compose has run it there")
-        if launch.image not in declared:
-            why = outcomes.get(launch.image, "too many images at once")
-            check_none_silent(allowed, f"data of {service.name}, whose image was not checked for volumes ({why})")
-
-
-async def _pull(call: Call, cause: c.SingleCommand, environment_id: int, images: Set[str]) -> dict[str, str]:
-    """Pull up to MAX_PULLED `images`, and wait at most PULL_TIMEOUT. Returns why each one may still be missing.
-
-    A pull can move a tag, so it has the rights of the command that is its `cause`. Raises RefusedError without them.
-    """
-    replica, task_ids = call.node.replica, list[int]()
-    unfinished = (row for row in replica.state.pull_tasks.values() if row.finished is None and row.mode == "all")
-    under_way = {row.image: row.id for row in unfinished if row.environment_id == environment_id}
-    for image in sorted(images)[:MAX_PULLED]:
-        task = c.CreatePullTask(
-            uuid=call.new_uuid(),
-            environment_id=environment_id,
-            image=image,
-            who=cause.who,
-            is_restricted=cause.is_restricted,
-            confinement=cause.confinement,
+    units = (launches_of(each.launch, each.sidekicks) for each in new.services)
+    launches = (launch for unit in units if not any(pinned_host(each.labels) for each in unit) for launch in unit)
+    has_unnamed = any(is_known_server(each) and not (may_lose_data(each) or sources_of(each)) for each in launches)
+    silent = [host.name for host in hosts if host.id not in answered and host.may_hide_data]
+    if silent and (has_unnamed or call.query.get(REQUIRE_ALL_HOSTS) == "true"):
+        advice = "try again when it is up, or choose a host, as with `node compose up --on HOST`"
+        raise ApiError(
+            "Conflict", f"no answer from {_join(', ', silent)}, which may have data of {new.stack}: {advice}"
         )
-        task_ids.append(under_way.get(image) or (await replica.submit(task)).id or 0)
-
-    def tasks() -> list[PullTask]:
-        return [row for each in task_ids if (row := replica.state.pull_tasks.get(each))]
-
-    with trio.move_on_after(PULL_TIMEOUT):
-        while not all(row.finished or any(each.status == "done" for each in row.hosts) for row in tasks()):
-            await replica.wait_changed(replica.state)
-    return {row.image: _describe_pull(row) for row in tasks()}
-
-
-def _describe_pull(task: PullTask) -> str:
-    if task.finished is None:
-        return "it is still being pulled, so another attempt in a minute may succeed"
-    return next((each.message for each in task.hosts if each.message), "no other host has it")
 
 
 def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
@@ -194,18 +131,10 @@ def _creation_in(call: Call, command: c.AnyCommand) -> _Creation | None:
             return None
 
 
-def _anonymous_paths(launch: LaunchConfig, image_volumes: Iterable[str]) -> set[str]:
-    """Return the paths at which a container gets an anonymous volume. `image_volumes` are those of its image."""
-    mounted = {target for _, target, _ in mounts_with_targets(launch.data_volumes, with_system=True)}
-    declared = (*image_volumes, *(each for each in launch.data_volumes if ":" not in each))
-    return set(map(normpath, declared)).difference(mounted, map(normpath, launch.tmpfs))
-
-
 def _data_on(call: Call, host: Host) -> Iterator[str]:
     """Yield the volumes and folders of a host that the cluster uses, or has used."""
-    yield from (name for name, _ in host.volumes)
+    yield from (row.name for row in call.state.volumes.values() if row.host_id == host.id and not row.is_disposable)
     yield from host.outdated_volumes
-    yield from (name for row in call.index.containers_of_host.get(host.id, ()) for name in local_data(row.launch))
 
 
 def _describe(conflicts: Sequence[_Found]) -> str:

@@ -37,7 +37,6 @@ from node.api.definitions.stack_plans import (
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
-from node.api.existing_volumes import record_existing_volumes
 from node.api.pages import explorer
 from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_archive, send_package
@@ -429,7 +428,6 @@ class Api:
                     return 200, render(call, STACK_PLAN, plan)
             is_privileged = not is_restricted and confinement is None
             await check_no_compose_project(call, command, is_privileged=is_privileged)
-            await record_existing_volumes(call, command, is_privileged=is_privileged)
             done = await self._replica.submit(command)
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None

@@ -7,6 +7,7 @@ from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.backups.repositories import Repositories
 from node.capabilities.volumes.inventory import VolumeInventory
+from node.capabilities.volumes.search import VolumeSearch
 from node.config import Folders
 
 
@@ -16,6 +17,7 @@ class DataParts:
     def __init__(self, base: BaseParts, host: HostParts, folders: Folders) -> None:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
         self.volumes = VolumeInventory(consensus, adapters.engine, link)
+        self.volume_search = VolumeSearch(consensus, self.volumes)
         self.repositories = Repositories(
             me, base.seal_private, lambda: consensus.state, link, base.folder.path / "restic", adapters.offload, folders
         )

@@ -306,6 +306,8 @@ def _may_have_happened(method: str, error: Mapping[str, Any]) -> bool:
 def _advice(error: Mapping[str, Any]) -> str | None:
     if error.get("fieldName") == "abandonData":
         return "with --abandon-data every upgrade of this command goes on; that data stays on its host"
+    if error.get("fieldName") == "empty":
+        return "choose a host with the data; to start without it, add --empty"
     if error.get("code") == "Method not allowed":
         return "your role or key does not allow this: ask an owner of the environment, or an administrator"
     return "choose another name, or change what has this one" if error.get("code") == "NotUnique" else None

@@ -14,15 +14,18 @@ def list_volumes(session: ApiSession) -> list[NamedRow]:
     """Fetch the volumes of all hosts, each with the names that a user may type: `HOST:NAME` and `NAME`.
 
     An anonymous volume that a container left behind can also be named by its description, which refers to that
-    container. Each volume's JSON gets an extra key `host` with its host's name.
+    container. Each volume's JSON gets the extra keys `host` and `copies`, with names for `hostId` and `foundOn`.
     """
     hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
+    hosts[None] = "(none)"  # An unbound volume has no host yet.
     found = []
     for row in session.list("volume"):
         if (host := hosts.get(row["hostId"])) is not None:
-            known = filter(None, (row["description"], row["name"] or row["externalId"] or row["id"]))
+            known = filter(None, (row["description"], row["alias"], row["name"] or row["externalId"] or row["id"]))
             names = tuple(each for name in known for each in (f"{host}:{name}", name))
-            found.append(NamedRow({**row, "host": host}, names))
+            found.append(
+                NamedRow({**row, "host": host, "copies": [hosts.get(each, each) for each in row["foundOn"]]}, names)
+            )
     return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
 
 

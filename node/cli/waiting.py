@@ -27,7 +27,6 @@ from node.cli.output import clean, message_of
 from node.cli.progress import NoDisplay, display_for
 from node.cli.session import ApiSession
 from node.cli.settings import WAIT_TIMEOUT
-from node.cli.shared_data import warn_of_shared_data
 lazy from node.cli.client import ApiFailure
 
 Json = dict[str, Any]
@@ -167,12 +166,6 @@ def wait_for(
         if not all(each.is_done for each in statuses):
             raise _explain_timeout(session, timeout, goals, statuses, watches) from None
         _raise_crashes(session, goals, statuses, watches, clock(), is_over=True)
-    writers = [goal.name for goal, each in zip(goals, statuses, strict=True) if any(map(_has_mounts, each.containers))]
-    warn_of_shared_data(session, writers)
-
-
-def _has_mounts(container: Json) -> bool:
-    return bool(container.get("dataVolumes") or container.get("dataVolumesFrom"))
 
 
 def wait_for_services(session: ApiSession, services: Collection[str]) -> None:

@@ -156,20 +156,6 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """What to do with the host's cloud VM, if it has one. If empty, the VM stays and is reported as left over."""
 
 
-class RecordVolumeHomes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record that the named volume or folder `name` exists on these hosts, so that its containers are placed there.
-
-    Nothing changes if the environment already has a home for the volume.
-    """
-
-    SUBMITTED_BY = "user"
-
-    name: str
-    host_ids: tuple[int, ...]
-    for_global_service: bool = False
-    """Whether to record the copies like those that a global service has left, which attract other services last."""
-
-
 class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Mark a host as down, after gossip has considered it dead for long enough."""
 

@@ -19,13 +19,13 @@ from node.compose.project import HASH, ComposeService, Project
 from node.lists import abbreviate
 from node.model import STEADY_MS, LaunchConfig, ServiceConfig
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import MOVE_LABEL, may_lose_data, sources_of, why_old_stops_first
+from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import MAX_NAMED, abandoned_data, without_relative_paths
-from node.state.rules.move_label_removal import unlabelled_configs
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
+from node.state.rules.single_writer import why_old_stops_first
 from node.state.service_kinds import runs_containers
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource, lifted_restrictions
 from node.state.traffic.traefik import is_traefik
@@ -55,6 +55,15 @@ class RunningService(NamedTuple):
     actions: Collection[str]
     anonymous_volumes: Collection[str] = ()
     """Mount paths of the anonymous volumes in which its containers have data."""
+    unwritten: Collection[str] = ()
+    """The volumes and folders of its launch configs to which no container has written."""
+
+    def loses(self, new: ServiceConfig, old: ServiceConfig | None = None) -> str:
+        """Name the data that an upgrade to `new` would leave behind; `old` replaces the deployed config."""
+        old = old or self.service.config
+        return abbreviate(
+            abandoned_data(old, new.launch, new.sidekicks, self.anonymous_volumes, self.unwritten), MAX_NAMED
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,15 +211,12 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
 
 def _check_keeps_data(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
     """Raise PlanError if an upgrade abandons data unasked. It names all that `abandon_data` would give up."""
-    losses, unlabelled = dict[str, str](), list[str]()
+    losses = dict[str, str]()
     for each in plan:
         if each.wanted and "upgrade" in each.steps and (running := stack.services.get(each.name.lower())):
-            old, new = running.service.config, each.wanted.config
-            losses[each.name] = abandoned_data(old, new.launch, new.sidekicks, running.anonymous_volumes)
-            unlabelled += [each.name] if unlabelled_configs(old, new.launch, new.sidekicks) else []
+            losses[each.name] = running.loses(each.wanted.config)
     if first := next((each.name for each in plan if losses.get(each.name) and not each.abandons_data), None):
         others = [f"{name} would start without {lost}" for name, lost in losses.items() if lost and name != first]
-        others += (f"{name} may lose data with its label {MOVE_LABEL}: deploy that separately" for name in unlabelled)
         raise PlanError("data", first, "; ".join((losses[first], *others)))
 
 
@@ -437,29 +443,21 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
 
 def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
     """Name the volumes that a service loses, if all are relative paths that become read-only copies; else empty."""
-    old, rest = running.service.config, (new.launch, new.sidekicks, running.anonymous_volumes)
-    if unlabelled_configs(old, new.launch, new.sidekicks):
-        return ""  # That can give up other data, which a consent for these paths must not cover.
     launches = launches_of(new.launch, new.sidekicks)
     copies = {
         one.target for each in launches for one in each.secrets if not any(at.volume_at(one.target) for at in launches)
     }
-    return "" if abandoned_data(without_relative_paths(old, copies), *rest) else abandoned_data(old, *rest)
+    return "" if running.loses(new, without_relative_paths(running.service.config, copies)) else running.loses(new)
 
 
 def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:
     old, new = running.service.config, wanted.config
-    lost = abandoned_data(old, new.launch, new.sidekicks, running.anonymous_volumes)
+    lost = running.loses(new)
     before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
-    order = wanted.strategy.start_first and why_old_stops_first(before, after, running.anonymous_volumes)
+    order = wanted.strategy.start_first and why_old_stops_first(before, new, running.anonymous_volumes)
     has_new_image = name in options.new_builds or [each.image for each in before] != [each.image for each in after]
     stale = _note_on_old_files(after, running.anonymous_volumes) if has_new_image else ""
-    unlabelled = ""
-    if unlabelled_configs(old, new.launch, new.sidekicks):
-        written = (source for each in before if may_lose_data(each) for source in sources_of(each))
-        names = abbreviate([*written, *(f"VOLUME {path}" for path in running.anonymous_volumes)], MAX_NAMED)
-        unlabelled = f"it loses the label {MOVE_LABEL}=always, so --abandon-data may give up {names or 'its volumes'}"
-    notes = (lost and f"its data in {lost} is left behind", order, unlabelled or stale)
+    notes = (lost and f"its data in {lost} is left behind", order, stale)
     return "; ".join(each for each in notes if each)
 
 

@@ -53,7 +53,7 @@ from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.secret_references import UnsupportedReferenceError, check_references
-from node.state.rules.single_writer import contested_volume, shared_volume_warning
+from node.state.rules.single_writer import check_writers
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
@@ -121,8 +121,10 @@ class UnitResolver:
             where.warn(f"links form a cycle, so these services start in any order: {_arrows(cycle)}")
         found = {unit[0]: self._service(unit, links[unit[0]], needs[unit[0]]) for unit in self._units}
         for entry, each in found.items():
-            if (name := contested_volume(each.config, stack=self._stack)) and name not in relative:
-                entry.value.warn(f"{entry.name}: {shared_volume_warning(each.config, self._stack)}")
+            try:
+                check_writers(each.config, (), stack=self._stack, is_new=True)
+            except RefusedError as error:
+                raise entry.value.error(error.refused.message) from None
         _warn_of_traefik({entry: each.config for entry, each in found.items()})
         _check_shared_ports({entry: each.config for entry, each in found.items() if each.config.scale})
         return {entry.name: each for entry, each in found.items()}

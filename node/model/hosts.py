@@ -64,19 +64,6 @@ SILENT_ENGINE: frozenset[EngineProblem] = frozenset({"down", "hangs"})
 """The problems in which Docker does not respond. It then starts and stops nothing, but containers may keep running."""
 
 
-class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """An anonymous volume with data whose container is gone: the next one in its slot gets it."""
-
-    name: str
-    path: str
-    """The mount path in the container."""
-    service_id: int
-    number: int
-    """The container's number in its service; 0 for a global service, whose next container on the host inherits it."""
-    sidekick: str = ""
-    left_at: int
-
-
 MAX_HOST_ALARMS = 16
 """The most alarms that one host may report."""
 MAX_ALARM_TEXT = 600
@@ -146,25 +133,6 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When an administrator last let it return without a valid certificate."""
     drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
-    volumes: tuple[tuple[str, int], ...] = ()
-    """The data that containers have left on this host, oldest first.
-
-    Each entry is a volume name or folder path, with the id of the service that last used it (0 for none).
-    """
-    volume_slots: dict[str, int] = {}
-    """A name in `volumes` → the number of the replica that owns the data, if its service has data per host.
-
-    It is 0 if only global services have left the data, and -1 if they could not write to it.
-    """
-    volume_sharers: dict[str, tuple[int, ...]] = {}
-    """A name in `volumes` → the ids of other services that have left the same copy; 0 for users that are gone."""
-    unconfirmed_users: dict[str, tuple[int, ...]] = {}
-    """A volume or folder on this host → the ids of the services that a migration could not rule out as its users.
-
-    A service's entry ends when one of its containers leaves that data here, which is then recorded in `volumes`.
-    """
-    anonymous_volumes: tuple[SlotVolume, ...] = ()
-    """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()
     """Recent volume moves away from this host; unfinished ones are in execution order."""
     holds: tuple[Hold, ...] = ()
@@ -182,6 +150,11 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
         No daemon belongs to such a row. It records which data was on the lost host.
         """
         return self.removed is None and not self.address and not self.up
+
+    @property
+    def may_hide_data(self) -> bool:
+        """Whether new volumes wait while this host does not answer. A placeholder was given up in a recovery."""
+        return not self.is_placeholder and self.labels.get(DATA_SEARCH_LABEL) != "optional"
 
     @property
     def all_labels(self) -> dict[str, str]:

@@ -105,6 +105,7 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     While a service has None here, its `corral.backup` labels apply instead.
     """
     networks: tuple[ServiceNetwork, ...] | None = None
+    shared_volumes: tuple[str, ...] | None = None
     schedule: Schedule | None = None
     """Makes the service a scheduled job (node.state.tables.job_runs).  It can be changed, but not added or removed."""
 
@@ -133,6 +134,8 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     """A label selector. This service's DNS name also resolves to the containers that match."""
     networks: tuple[ServiceNetwork, ...] = ()
     """The networks of the service and its sidekicks; empty means the stack's network `default`."""
+    shared_volumes: tuple[str, ...] = ()
+    """The volumes and folders on which its image has run more than once, or does in its compose files."""
 
 
 class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -195,11 +198,6 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """The named volumes from before a user without host privileges first wrote a launch config; None until then."""
     host_volume: str = ""
     """The name of a volume that a host has found to expose its files, by a driver or options; empty if none."""
-    had_several_writers: bool = False
-    """Whether the service's scale was ever changed while several of its containers wrote to one volume.
-
-    If so, scaling it up is exempt from the check that a volume has only one writer (node.state.rules.single_writer).
-    """
     backup_changed_at: int = 0
     """When `backup` last changed.  A new schedule is not overdue for the time before."""
     runs: tuple[JobRun, ...] = ()

@@ -10,13 +10,12 @@ from node.model.row import Row
 
 VolumeKind = Literal["named", "folder", "anonymous"]
 
-VolumeState = Literal["unbound", "found", "bound", "released"]
+VolumeState = Literal["unbound", "bound", "released"]
 """What the cluster does with a volume.
 
 - `unbound`: a container needs the name, and the hosts have been asked for it. The row has no host.
-- `found`: a host has this copy, and nothing has chosen it yet.
 - `bound`: containers go to this copy. Without a host it is on shared storage, and ties none.
-- `released`: a user has given it up. Its files stay, and count as `found` if the name is needed again.
+- `released`: a user has given it up. Its files stay, and a search finds them if the name is needed again.
 """
 
 VolumeContent = Literal["unknown", "none", "data"]
@@ -35,7 +34,7 @@ class Volume(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     owner: int = 0
     """The id of the stack that has used it first; 0 for none."""
     service_ids: tuple[int, ...] = ()
-    """The services that have used this copy, and so return to it. In a `found` row: those that may have."""
+    """The services that have used this copy, and so return to it. While `unbound`: those in doubt since a migration."""
     alias: str = ""
     """The name by which compose files know it since a rename. Docker cannot rename a volume."""
     is_per_host: bool = False
@@ -55,6 +54,8 @@ class Volume(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When its last container was removed."""
     backed_up_at: int = 0
     """When its last successful backup ended, on whichever host."""
+    found_host_ids: tuple[int, ...] = ()
+    """While `unbound`: the hosts that have a copy. With the content `none`, all of these are empty."""
     silent_host_ids: tuple[int, ...] = ()
     """While `unbound`: the hosts that have not answered."""
     lookalike: str = ""

@@ -70,6 +70,7 @@ from node.state.tables import (
     upgrades as upgrades,
     volume_backups as volume_backups,
     volume_moves as volume_moves,
+    volumes as volumes,
 )
 from node.state.tables.stacks import check_hides_no_domain
 from node.state.traffic.selected_links import sync_selected_links

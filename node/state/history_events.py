@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from node.commands import Command, RemoveHost
+from node.commands import BindVolume, Command, ForgetVolume, RemoveHost
 from node.model import (
     Container,
     Host,
@@ -19,6 +19,7 @@ from node.model import (
     ServiceConfig,
     Stack,
     StackConfig,
+    Volume,
 )
 from node.state.history import HistoryWriter, is_transitional
 from node.state.host_removal import summarize_data
@@ -45,7 +46,8 @@ def note_history(txn: Txn, command: Command, since: Savepoint) -> None:
 
     `since` is the savepoint of the transaction `txn` from just before the command was applied.
     """
-    rows = [(old, new) for old, new in txn.changed_since(since) if type(new) in _NOTERS]
+    changed = txn.changed_since(since)
+    rows = [(old, new) for old, new in changed if type(new) in _NOTERS]
     if len(rows) > 1:
         # Handlers may write rows in the order of an index, which is another on each host.
         rows.sort(key=lambda pair: (pair[1].id, type(pair[1]).__name__))
@@ -53,16 +55,22 @@ def note_history(txn: Txn, command: Command, since: Savepoint) -> None:
         writer = HistoryWriter(txn, command.who)
         why = "" if command.who else getattr(command, "why", None) or ""
         if isinstance(command, RemoveHost) and command.lose_data:
-            why = _lost_data(txn, command.id, [old for old, _ in rows])
+            why = _lost_data(txn, command.id, [old for old, _ in changed])
         for old, new in rows:
             _NOTERS[type(new)](writer, old, new, why)
+        writer.save()
+    if isinstance(command, BindVolume | ForgetVolume):
+        writer, host = HistoryWriter(txn, command.who), txn.table(Host)[command.host_id]
+        what = "gave up the data in" if isinstance(command, ForgetVolume) else "chose its copy of"
+        writer.add(writer.open("host", host, host.name), "update", detail=f"{what} {command.name}")
         writer.save()
 
 
 def _lost_data(txn: Txn, host_id: int, before: Sequence[Any]) -> str:
-    """Name what was given up with a host; `before` has its containers as they were."""
+    """Name what was given up with a host; `before` has its containers and volumes as they were."""
     containers = {row.id: row for row in before if isinstance(row, Container)}
-    data = summarize_data(msgspec.structs.replace(txn.view(), containers=containers), host_id)
+    volumes = {row.id: row for row in before if isinstance(row, Volume)}
+    data = summarize_data(msgspec.structs.replace(txn.view(), containers=containers, volumes=volumes), host_id)
     return data and f"gave up the data in {data}"
 
 
@@ -95,9 +103,6 @@ def _note_host_desired(writer: HistoryWriter, of: int, old: Host, new: Host, why
         writer.add(of, "activate" if new.state == "active" else "deactivate", why=why)
     elif writer.who and (changes := ", ".join(_changes(old, new))):
         writer.add(of, "update", detail=changes)
-    elif writer.who and len(new.volumes) < len(old.volumes):
-        gone = sorted(dict(old.volumes).keys() - dict(new.volumes).keys())
-        writer.add(of, "update", detail=f"gave up the data in {', '.join(gone)}")
 
 
 def _note_host_observed(writer: HistoryWriter, of: int, old: Host, new: Host, why: str) -> None:

@@ -3,16 +3,43 @@
 The *orchestrator* is an environment's Kubernetes or Swarm. A *control host* runs etcd or is a Swarm manager.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from node.commands import RemoveHost
 from node.lists import abbreviate
-from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
-from node.state.resources.volumes import HostData, data_on_host
-from node.state.rules.trackable_data import untracked_data_of
+from node.model import Host, OrchestratorStatus, RefusedError, State, Volume, control_plane_of
+from node.state.resources.volumes import is_within, service_exists, shared_folders
 
 MAX_NAMED = 10
 """Maximum number of volumes named in a message, and of services and containers named for each volume."""
+
+
+class HostData(NamedTuple):
+    """A volume that only one host has, with its existing services and the containers that are not gone."""
+
+    volume: Volume
+    service_ids: tuple[int, ...]
+    container_ids: tuple[int, ...]
+
+
+def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
+    """Return the data that would be lost with a host, sorted by kind and name. Scans all volumes and containers.
+
+    A host that is down may have written since it last said that a volume is empty.
+    """
+    host, shared = state.hosts[host_id], shared_folders(state.settings)
+    rows = (row for row in state.volumes.values() if row.host_id == host_id and row.state == "bound")
+    kept = [row for row in rows if not (row.is_disposable or is_within(row.name, shared))]
+    holders = {row.id: list[int]() for row in kept}
+    for container in (row for row in state.containers.values() if row.host_id == host_id and row.removed is None):
+        for volume_id in holders.keys() & container.volume_ids:
+            holders[volume_id].append(container.id)
+    return tuple(
+        HostData(row, tuple(each for each in row.service_ids if service_exists(state, each)), tuple(holders[row.id]))
+        for row in sorted(kept, key=lambda row: (row.kind, row.name))
+        if row.content != "none" or not host.up
+    )
 
 
 def describe_data(state: State, found: Sequence[HostData]) -> list[str]:
@@ -32,7 +59,7 @@ def _described(state: State, data: HostData) -> str:
         *(f"{state.stacks[row.stack_id].name}/{row.name}" for row in services),
         *(row.title for row in containers if row.service_id is None),
     ]
-    name = f"VOLUME {data.path}" if data.kind == "anonymous" else data.name
+    name = f"VOLUME {data.volume.path}" if data.volume.kind == "anonymous" else data.volume.name
     return f"{name} ({', '.join(users[:MAX_NAMED])})" if users else name
 
 
@@ -56,7 +83,6 @@ def describe_host_data(state: State, host: Host, *, is_given_up: bool = False) -
     Kubernetes pods, as the host has last reported it.
     """
     found = describe_data(state, data_on_host(state, host.id))
-    found += _untracked_data_on(state, host)
     found += host.orchestrator.pod_data if host.orchestrator else ()
     if not is_only_control(state, host):
         return found
@@ -64,12 +90,6 @@ def describe_host_data(state: State, host: Host, *, is_given_up: bool = False) -
     name = "its orchestrator" if chosen == "cattle" else chosen.capitalize()
     advice = "" if is_given_up else f" (`node host deactivate {host.name}` hands them to another active host)"
     return [f"all objects of {name}{advice}", *found]
-
-
-def _untracked_data_on(state: State, host: Host) -> Iterator[str]:
-    for row in state.containers.values():
-        if row.host_id == host.id and row.removed is None and (data := untracked_data_of(row, [row])):
-            yield f"{data.place} ({row.title})"
 
 
 def summarize_data(state: State, host_id: int) -> str:

@@ -9,13 +9,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from node.model import AnyRow, Container, History, Service, Stack, State
+from node.model import AnyRow, Container, History, Service, Stack, State, Volume
 from node.model.casing import lowercase
 from node.state.protection import GRAPH_TYPES, InfluenceGraph
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
+from node.state.resources.volume_index import VolumeIndex
 from node.state.traffic.selectors import SelectorIndex
 
 Rows = dict[int, Any]
@@ -102,6 +103,7 @@ class Indexes:
         self._selecting: SelectorIndex | None = None
         self._told: int | None = None
         self._domain_claims: DomainClaims | None = None
+        self._volumes: VolumeIndex | None = None
         self.results = KnownResults()
         """The ids of recently applied Raft proposals, for detecting retries."""
         self._copies: dict[str, tuple[Rows, Rows]] = {}
@@ -155,6 +157,12 @@ class Indexes:
             self._domain_claims = DomainClaims(services)
         return self._domain_claims
 
+    def volumes(self, volumes: Iterable[Volume]) -> VolumeIndex:
+        """Return the index of the rows of volumes."""
+        if self._volumes is None:
+            self._volumes = VolumeIndex(volumes)
+        return self._volumes
+
     def told(self, histories: Iterable[History]) -> int:
         """Return the total number of events in all event histories."""
         if self._told is None:
@@ -178,6 +186,8 @@ class Indexes:
             self._note_service(old, new)
         elif kind is Stack and self._named is not None:
             self._named.replace(old, new)
+        elif kind is Volume and self._volumes is not None:
+            self._volumes.replace(old, new)
 
     def _note_service(self, old: Service | None, new: Service | None) -> None:
         for index in (self._service_ports, self._domain_claims, self._selecting, self._named):
@@ -192,7 +202,7 @@ class Indexes:
         except Exception:
             # The last write may have failed half way.  All indexes are built again on next use.
             self._allocations = self._named = self._service_ports = self._influences = self._told = None
-            self._domain_claims = self._selecting = None
+            self._domain_claims = self._selecting = self._volumes = None
 
 
 def indexes_of(state: State) -> Indexes:
@@ -204,5 +214,6 @@ def indexes_of(state: State) -> Indexes:
     indexes.selecting(state.services.values())
     indexes.influences(row for kind in GRAPH_TYPES for row in state.table(kind).values())
     indexes.domain_claims(state.services.values())
+    indexes.volumes(state.volumes.values())
     indexes.told(state.histories.values())
     return indexes

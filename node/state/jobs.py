@@ -104,7 +104,7 @@ def without_host(row: Container) -> Container:
     A container that has ended keeps its exit status. Any other is marked as stopped by hand.
     """
     left = msgspec.structs.replace(
-        row, host_id=None, address=None, ports=(), anonymous_volumes={}, moves_to=None, message=None
+        row, host_id=None, address=None, ports=(), anonymous_volumes={}, volume_ids=(), moves_to=None, message=None
     )
     if has_ended(row):
         return msgspec.structs.replace(left, seen=msgspec.structs.replace(row.seen, external_id=None))

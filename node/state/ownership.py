@@ -1,7 +1,7 @@
 """Which stack has a volume, a secret, a network or an image tag, and so what a key for one stack may take.  Pure.
 
-The state's records decide: the services and containers that use a thing, the services that have left a volume on a
-host, and a secret's owner. A name never overrides them. It matters only where no record names a stack: there a key
+The state's records decide: the services and containers that use a thing, the owner and the users of a
+volume, and a secret's owner. A name never overrides them. It matters only where no record names a stack: there a key
 gets only the names that `node compose` gives its own stack, or it could take those of a later stack in advance. Some
 of these fit a later stack too, as `shop_eu_db` does: that stack is then refused the name, whoever deploys it.
 """
@@ -137,12 +137,11 @@ class _Owners:
         for row in self._rows():
             for field, name in _uses(state, row):
                 found[field, base_volume_name(name)].add(row.stack_id or _NO_STACK)
-        for host in (each for each in state.hosts.values() if each.environment_id == environment_id):
-            for name, last in host.volumes if host.removed is None else ():
-                users = (state.services.get(each) for each in (last, *host.volume_sharers.get(name, ())))
-                stacks = (user and state.stacks[user.stack_id] for user in users)
-                ids = (each.id if each and each.removed is None else _UNKNOWN for each in stacks)
-                found["dataVolumes", base_volume_name(name)].update(ids)
+        for volume in (each for each in state.volumes.values() if each.environment_id == environment_id):
+            users = (state.services.get(each) for each in volume.service_ids)
+            stacks = (state.stacks.get(volume.owner), *(user and state.stacks[user.stack_id] for user in users))
+            ids = (each.id if each and each.removed is None else _UNKNOWN for each in stacks)
+            found["dataVolumes", base_volume_name(volume.name)].update(ids if volume.state != "unbound" else ())
         for name, secret in secrets_by_name(state, environment_id).items():
             key = "secrets", base_volume_name(name)
             found[key] = {secret.owner} if secret.owner else found[key] | {_UNKNOWN}

@@ -44,7 +44,7 @@ _ALTERNATIVES: Mapping[Kind, str] = {
     "label": "use another label, or ",
     "image": "use it without a pull, digest or platform (a forced upgrade takes its newest build), or ",
 }
-_HARMLESS = (m.Account, m.DomainCertificate, m.EnvironmentKey, m.History)
+_HARMLESS = (m.Account, m.DomainCertificate, m.EnvironmentKey, m.History, m.Volume)
 """Rows that no container gets anything from.  An account has its preferences."""
 _CHECKED_TYPES = (
     m.Stack,
@@ -422,16 +422,6 @@ def _schedules_of(row: Service | Container) -> list[dict[str, str]]:
 
 def is_harmless(old: Any, new: Any) -> bool:
     """Return whether the change of a row from `old` to `new` is bookkeeping, which any requester may cause."""
-    if isinstance(old, m.Host) and new is not None:  # It remembers the volumes of removed containers.
-        rest = msgspec.structs.replace(
-            new,
-            volumes=old.volumes,
-            volume_slots=old.volume_slots,
-            volume_sharers=old.volume_sharers,
-            unconfirmed_users=old.unconfirmed_users,
-            anonymous_volumes=old.anonymous_volumes,
-        )
-        return bool(old == rest)
     return isinstance(old or new, _HARMLESS)
 
 

@@ -34,6 +34,7 @@ from node.model import (
     Stack,
     State,
     Table,
+    Volume,
 )
 from node.state.indexes import Indexes, NameIndex
 from node.state.protection import GRAPH_TYPES, InfluenceGraph
@@ -41,7 +42,7 @@ from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
-from node.state.resources.volume_copies import RecordIndex
+from node.state.resources.volume_index import VolumeIndex
 from node.state.traffic.selectors import SelectorIndex
 from protocol.ids import NodeId
 
@@ -89,8 +90,6 @@ class Txn:
         self._replaced: list[tuple[str, Any]] = []
         """Changed attributes that are not tables, each with its value before."""
         self._write_limit = inf
-        self.volume_records = RecordIndex()
-        """A cache of the data that was left on hosts; it notices changed rows by itself."""
         self.faults: list[tuple[Any, Exception]] = []
         """(Command, exception) for each handler that raised an unexpected error."""
         self.admits = False
@@ -231,6 +230,11 @@ class Txn:
     def domain_claims(self) -> DomainClaims:
         """The index of which services hold or wait for each domain name, including the writes so far."""
         return self._indexes.domain_claims(self.table(Service).values())
+
+    @property
+    def volumes(self) -> VolumeIndex:
+        """The index of the rows of volumes, including the writes so far."""
+        return self._indexes.volumes(self.table(Volume).values())
 
     @property
     def told(self) -> int:

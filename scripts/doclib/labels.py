@@ -6,10 +6,9 @@ from node.plan.api_names import API_NAMES_LABEL
 from node.plan.host.spec import HEALTHCHECK_LABEL, HOSTNAME_OVERRIDE
 from node.plan.leader.services.balancing import BALANCE_LABEL
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import MOVE_LABEL, START_FIRST_LABEL
+from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX
 from node.state.rules.backups import BACKUP_LABEL
-from node.state.rules.disposable_providers import SUSPENDED, VOLUMES_FROM_LABEL
 from node.state.rules.engine import DNS_LABEL
 from node.state.rules.networks import NETWORKS_OF_LABEL
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, PULL_LABEL
@@ -52,18 +51,7 @@ SECTIONS = {
             "The container may start on another host **without its data**. Each upgrade empties its anonymous volumes."
             " Removing the label keeps the named volumes and folders in use, and asks before it gives up other data."
         ),
-        f"{MOVE_LABEL}={SUSPENDED}": (
-            "Corral's replacement for `always` in a service from before 0.5.0, if that would give up what another"
-            " container writes through `volumes_from`. The data is kept; the next upgrade must change or remove it."
-        ),
         f"{MOVE_LABEL}=no": "The container waits for its host, so it never runs twice.",
-        f"{VOLUMES_FROM_LABEL}=disposable": (
-            f"It may have `volumes_from` a container with `{MOVE_LABEL}=always`, and **lose what it writes there**."
-            " Its own volumes are kept."
-        ),
-        f"{START_FIRST_LABEL}=always": (
-            "In an upgrade, old and new containers may write to the same data at once. All sidekicks need it too."
-        ),
         f"{BACKUP_LABEL}=6h": "The backup schedule of a standalone container or sidekick. Also with `.keep`, `.mode`"
         " and `.command`, as in [`x-corral`](x-corral.md#backups).",
     },

@@ -13,6 +13,7 @@ from node.plan.leader.rounds import ClusterView
 from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
 from node.plan.leader.timers import plan_rewind
 from node.steps import finish
+from tests.fakes.states import searches
 
 
 def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[SingleCommand, ...]:
@@ -30,4 +31,4 @@ def plan(state: State, view: ClusterView, now: int, rng: Random) -> tuple[Single
     finish(plan_stacks(builder))
     finish(BuiltInBalancers().steps(builder))
     finish(plan_pull_tasks(builder))
-    return tuple(builder.commands)
+    return (*searches(state), *builder.commands)

@@ -18,7 +18,7 @@ from node.state.jobs import has_ended
 from node.state.tables.drains import with_effective_desired
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.invariants import check_invariants
-from tests.fakes.states import done
+from tests.fakes.states import done, searches
 
 STEP_MS = 500
 
@@ -82,6 +82,8 @@ class ServiceWorld:
         self.now += STEP_MS
 
     def _plan(self) -> None:
+        for search in searches(self.state):
+            self.state = apply(self.state, search, at=self.now).state
         nodes = {self.state.hosts[each].node for each in self.dead}
         view = ClusterView(dead_for=dict.fromkeys(nodes, 60.0), lost=frozenset(nodes))
         planned = self.planner.round(self.state, view, self.now, self.rng)

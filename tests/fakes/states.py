@@ -1,11 +1,12 @@
 """States for tests: a cluster grown by commands, as in life, with an agent that always succeeds."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from random import Random
 from typing import Any
 
 import msgspec
 
+from node.capabilities.volumes.plan.search import search_commands, wanted_names
 from node.commands import (
     AdmitHost,
     AnyCommand,
@@ -13,6 +14,7 @@ from node.commands import (
     CreateStack,
     InitCluster,
     Observation,
+    RecordVolumeSearch,
     ReportContainers,
     ReportPull,
     SetSetting,
@@ -29,12 +31,13 @@ from node.model import (
     ImageBuild,
     LaunchConfig,
     State,
+    Volume,
 )
 from node.plan.leader.pull_tasks import pulls_of_host
-from node.ports import ConsensusView
+from node.ports import ConsensusView, EngineVolume
 from node.state import apply
-from node.state.resources.volume_copies import record_uses
 from node.state.tables.drains import with_effective_desired
+from node.steps import finish
 from protocol.ids import Index, NodeId, Term, new_node_id
 
 CLUSTER_ID = "c0" * 16
@@ -147,9 +150,27 @@ def seen_as_wanted(container: Container) -> ContainerStatus:
             return ContainerStatus(status="gone")
 
 
-def reports(state: State) -> list[ReportContainers | ReportPull]:
+def _has_files(row: Volume) -> bool:
+    return row.content != "none" and bool(row.left_at or (row.state == "bound" and not row.is_disposable))
+
+
+def searches(state: State, outside: Collection[tuple[int, str]] = ()) -> list[RecordVolumeSearch]:
+    """What the leader records of its search for volumes. Hosts have those of their rows, and those `outside`."""
+    found: list[RecordVolumeSearch] = []
+    for environment_id, names in finish(wanted_names(state)).items():
+        copies = {*outside, *((row.host_id, row.name) for row in state.volumes.values() if _has_files(row))}
+        replies = {
+            host.id: {name: EngineVolume(name, is_own=True) for at, name in copies if at == host.id}
+            for host in state.hosts.values()
+            if host.up
+        }
+        found += search_commands(state, environment_id, names, replies)
+    return found
+
+
+def reports(state: State) -> list[RecordVolumeSearch | ReportContainers | ReportPull]:
     """What the hosts that are up report after they have done what is wanted."""
-    found: list[ReportContainers | ReportPull] = []
+    found: list[RecordVolumeSearch | ReportContainers | ReportPull] = [*searches(state)]
     for host in state.hosts.values():
         if host.removed is not None or not host.up:
             continue
@@ -180,13 +201,3 @@ def resolved(state: State, build: ImageBuild = LOADED) -> State:
                 told = (Observation(container_id=row.id, seen=seen),)
                 state = done(state, ReportContainers(node=state.hosts[row.host_id].node, observations=told))
     return state
-
-
-def with_unconfirmed(state: State, name: str, service_id: int, *host_ids: int) -> State:
-    """Give hosts a record of the volume or folder `name` that a migration could not confirm for a service."""
-    hosts = dict(state.hosts)
-    for host in (hosts[each] for each in host_ids):
-        users = host.unconfirmed_users | {name: (*host.unconfirmed_users.get(name, ()), service_id)}
-        marked = msgspec.structs.replace(host, unconfirmed_users=users)
-        hosts[host.id] = record_uses(state, marked, service_id, [name], {name}, is_everywhere=False)
-    return msgspec.structs.replace(state, hosts=hosts)

@@ -27,6 +27,7 @@ from node.api.definitions.orchestration import drain_waits_for, status_values
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.usage import USAGE_FILE
+from node.api.definitions.volume_binding import BIND_ACTION
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import awaited_host_report, drain_values, pods_left
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
@@ -269,6 +270,7 @@ HOST = Definition(
         ),
         Action("remove", _INACTIVE, output="host", command=_remove),
         *MOVE_ACTIONS,
+        BIND_ACTION,
         *HOST_STREAMS,
         *IMAGE_ACTIONS,
     ),

@@ -56,7 +56,7 @@ from node.model import Container, DependencyCondition, Service, ServiceConfig, S
 from node.plan.conditions import container_state
 from node.state.launch_history import versions_of
 from node.state.protection import privileges_of
-from node.state.resources.volumes import anonymous_paths
+from node.state.resources.slot_volumes import anonymous_paths
 from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.rules.domains import MAX_DOMAINS
 from node.state.service_kinds import NO_LAUNCH, runs_containers

@@ -43,7 +43,7 @@ from node.http.server.errors import ApiError
 from node.model import NO_OPTIONS, Container, Domain, Service, ServiceConfig, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
 from node.state.protection import ProtectionCache
-from node.state.resources.volumes import anonymous_paths, data_on_host
+from node.state.resources.slot_volumes import anonymous_paths
 from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.rules.domains import route_of
@@ -105,7 +105,9 @@ def _on_one_host(project: Project, state: State, environment_id: int, rows: Sequ
         load = Counter(each.host_id for each in state.containers.values() if each.removed is None)
         hosts = [each for each in state.hosts.values() if each.environment_id == environment_id and not each.removed]
         hosts.sort(key=lambda each: (each.state != "active" or not each.up, load[each.id]))
-        held = {each.name.lower(): [one.name for one in data_on_host(state, each.id)] for each in hosts}
+        held = {
+            each.name.lower(): [one.name for one in state.volumes.values() if one.host_id == each.id] for each in hosts
+        }
         if host := pick_common_host(project, held):
             project = replace(project, warnings=(*project.warnings, f"the stack is kept on host {host}, since {why}"))
     return pin_project(project, host, {ON_LABEL: host}) if host else project

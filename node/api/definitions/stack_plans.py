@@ -174,9 +174,8 @@ def _find_foreign(state: State, stack: Stack) -> set[tuple[str, str]]:
         if row.environment_id == stack.environment_id and row.removed is None:
             for launch in launches_in(row):
                 (own if row.stack_id == stack.id else others).update(launch.named_volumes)
-    for host in state.hosts.values():
-        if host.environment_id == stack.environment_id and host.removed is None:
-            others.update(name for name, _ in host.volumes if name not in own)
+    volumes = (row for row in state.volumes.values() if row.environment_id == stack.environment_id)
+    others.update(row.name for row in volumes if row.name not in own and row.state != "unbound")
     secrets = (name for name, row in secrets_by_name(state, stack.environment_id).items() if row.owner != stack.id)
     return {*(("dataVolumes", name) for name in others), *(("secrets", name) for name in secrets)}
 

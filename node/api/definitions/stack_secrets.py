@@ -126,8 +126,8 @@ class StackSecrets:
             return
         launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
         mounted = {volume.partition(":")[0] for launch in launches for volume in launch.data_volumes if ":" in volume}
-        hosts = (each for each in self.call.state.hosts.values() if each.environment_id == self.environment_id)
-        left = {name for host in hosts if host.removed is None for name, _ in host.volumes}
+        rows = (row for row in self.call.state.volumes.values() if row.environment_id == self.environment_id)
+        left = {row.name for row in rows if row.state != "unbound" and not row.is_disposable}
         if data := sorted(name for name in left if name in mounted or name.startswith(f"{self.stack.lower()}_")):
             answers = [f"{name}={reference_to(old)}" for name, old in self._unmatched_old_secrets.items()]
             detail = (

@@ -9,10 +9,10 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.commands import CancelVolumeMove, MoveVolume
 from node.http.server.errors import ApiError
 from node.model import Host, RefusedError, State
-from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
+from node.plan.leader.placement.arrival import check_arrival
 from node.runtime.checkpoints import finish
-from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup
-from node.state.resources.volumes import data_on_host
+from node.state.host_removal import data_on_host
+from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup, migration_groups_on
 from node.state.rules.affinity import is_global
 
 MAX_TRIED = 8
@@ -64,7 +64,7 @@ async def _plan_one(
 async def _plan(call: Call, row: Host, data: Input) -> list[Values]:
     found, taken, wanted = [], list[int](), set(data.get("volumes") or ())
     named = [] if data.get("hostId") is None else [_named_target(call.state, row, data["hostId"])]
-    for group in find_migration_groups(call.state, row):
+    for group in migration_groups_on(call.state, row):
         if not wanted or wanted.intersection(group.volumes):
             target, why = await _plan_one(call.state, row, group, named or _targets(call, row, taken))
             taken += [target.id] * len(group.rows) if target else []
@@ -78,9 +78,9 @@ async def _plan(call: Call, row: Host, data: Input) -> list[Values]:
 def _folder_groups(state: State, host: Host) -> Iterator[MigrationGroup]:
     """Yield each folder of a host that a service or container needs. Folders are never moved."""
     for each in data_on_host(state, host.id):
-        if each.kind == "folder" and (each.service_ids or each.container_ids):
+        if each.volume.kind == "folder" and (each.service_ids or each.container_ids):
             rows = tuple(state.containers[number] for number in each.container_ids)
-            yield MigrationGroup((each.name,), each.service_ids, rows)
+            yield MigrationGroup((each.volume.name,), each.service_ids, rows)
 
 
 def _plan_values(state: State, group: MigrationGroup, target: Host | None, why: str | None) -> Values:
@@ -102,7 +102,7 @@ def _move(call: Call, row: Host, data: Input) -> Deferred:
     target, volumes = _named_target(call.state, row, data["hostId"]), tuple(sorted(data["volumes"]))
 
     async def checked(access: object) -> MoveVolume:
-        group = next((each for each in find_migration_groups(call.state, row) if each.volumes == volumes), None)
+        group = next((each for each in migration_groups_on(call.state, row) if each.volumes == volumes), None)
         if group is None:
             raise ApiError("Conflict", "these are not the volumes that move together: see planvolumemoves")
         await finish(check_arrival(call.state, row, target, group))

@@ -32,13 +32,14 @@ from node.api.derived.rows import (
     host_of_volume,
     host_part,
     mount_state,
+    stored_volumes,
     volumes_of_host,
     volumes_on,
 )
 from node.capabilities.volumes.plan.backups import last_backups
-from node.commands import ForgetVolume
+from node.commands import ForgetVolume, RenameVolume
 from node.http.server.errors import ApiError
-from node.model import Container, Host, Service, State
+from node.model import Container, Host, Service, State, Volume
 from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
 from node.state.resources.volume_claims import VolumeClaim, blocking_claim
@@ -105,6 +106,17 @@ def _user_values(state: State, user: VolumeUser) -> Values:
     return {**named, "forRollback": user.is_for_rollback}
 
 
+def _stored(call: Call, row: ListedVolume) -> Volume | None:
+    key = row.environment_id, row.engine_name or row.name or ""
+    return call.index.found(stored_volumes).get(row.host_id, {}).get(key)
+
+
+def _binding_of(row: Volume) -> str:
+    if row.state != "bound":
+        return row.state
+    return "disposable" if row.is_disposable else "per-host" if row.is_per_host else "bound"
+
+
 def _values(call: Call, row: ListedVolume) -> Values:
     values = common_values(row, kind="volume", owner=row.environment_id, state=_state_of(row))
     is_path, instance = is_folder(row.name or ""), _instance_of(call, row)
@@ -112,17 +124,21 @@ def _values(call: Call, row: ListedVolume) -> Values:
     driver = None if is_path else launch_driver or "local"
     seen = _on_disk(call, row.host_id).get(row.engine_name or "")
     users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
-    copy = copy_status(call.index, row)
+    copy, stored = copy_status(call.index, row), _stored(call, row)
     return {
         **values,
+        "alias": stored.alias or None if stored else None,
+        "binding": stored and _binding_of(stored),
         "copy": copy,
         "description": seen.left_by or None if seen and row.name else None,
         "driver": driver,
         "externalId": row.engine_name,
-        "hostId": format_id("host", row.host_id),
+        "foundOn": [format_id("host", each) for each in stored.found_host_ids] if stored else [],
+        "hostId": format_id("host", row.host_id or None),
         "instanceId": instance and format_id("instance", instance.id),
         "isHostPath": is_path,
         "isPrunable": seen is not None and seen.is_own and not users and row.removed is None and copy is None,
+        "isWritten": stored is None or stored.content != "none",
         "lastBackup": call.index.found(_last_backups).get((row.host_id, row.engine_name or row.name)),
         "path": row.path,
         "sizeBytes": seen and seen.size_bytes,
@@ -194,6 +210,18 @@ def _remove(call: Call, row: ListedVolume, data: Input | None = None) -> Deferre
     return remove
 
 
+def _rename(call: Call, row: ListedVolume, data: Input) -> RenameVolume:
+    call.require_host_privileges(row.environment_id, "renaming a volume", "name")
+    return RenameVolume(environment_id=row.environment_id, name=row.name or "", alias=data["name"])
+
+
+VOLUME_RENAMING = Definition(
+    id="volumeRenaming",
+    plural="volumeRenamings",
+    fields={"name": define("string", CREATE | REQUIRED, max_length=255, description="the volume's new `alias`")},
+    acl={"admin": "", "project": ""},
+)
+
 _USERS = f"up to {MAX_USERS} services and containers that need the volume: `kind`, `id`, `name`, `forRollback`"
 VOLUME = Definition(
     id="volume",
@@ -201,6 +229,13 @@ VOLUME = Definition(
     plural="volumes",
     fields={
         **common_fields(DEFAULT_STATES),
+        "alias": define("string", NULLABLE, description="the name by which compose files know it since a rename"),
+        "binding": define(
+            "enum",
+            NULLABLE,
+            options=("bound", "disposable", "per-host", "released", "unbound"),
+            description="whether containers go to this copy; null on shared storage, and if the cluster has no record",
+        ),
         "copy": define(
             "string",
             NULLABLE,
@@ -212,12 +247,14 @@ VOLUME = Definition(
         "driver": define("string", CREATE | REQUIRED, is_filter=False),
         "driverOpts": define("map[string]", CREATE | NULLABLE),
         "externalId": define("string", NULLABLE, max_length=128),
+        "foundOn": define("array[reference[host]]", description="the hosts with copies of an `unbound` volume"),
         "hostId": define("reference[host]", NULLABLE),
         "imageId": define("reference[image]", NULLABLE, max_length=255),
         "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         "isHostPath": define("boolean", default=False, is_filter=False),
         "isPrunable": define("boolean", description="whether Corral created the volume and nothing uses it"),
-        "lastBackup": define("date", NULLABLE, description="when the last successful backup on this host ended"),
+        "isWritten": define("boolean", description="false if its host has seen that no container has written to it"),
+        "lastBackup": define("date", NULLABLE, description="when its last successful backup ended"),
         "name": define("string", CREATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
         "path": define("string", NULLABLE, description="the path of an anonymous volume in its container"),
         "sizeBytes": define(
@@ -241,6 +278,14 @@ VOLUME = Definition(
             output="volume",
             command=_remove,
             when=lambda call, row: not (any(users_of(call.index, row)) or _claim_against_removal(call.state, row)),
+        ),
+        Action(
+            "rename",
+            frozenset({"active", "inactive", "requested"}),
+            input="volumeRenaming",
+            output="volume",
+            command=_rename,
+            when=lambda call, row: (stored := _stored(call, row)) is not None and stored.kind == "named",
         ),
     ),
     acl={"admin": "rd", "project": "rd"},

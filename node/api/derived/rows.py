@@ -15,7 +15,7 @@ from itertools import count
 import msgspec
 
 from node.api.derived.index import Index
-from node.model import Container, Environment, Host, PortBinding, Service
+from node.model import Container, Environment, Host, PortBinding, Service, Volume
 from node.plan.conditions import container_state
 from node.state.resources.volumes import is_folder
 
@@ -186,8 +186,21 @@ def _mount(row: Container, place: int, text: str) -> Mount:
     )
 
 
+def stored_volumes(index: Index) -> Generator[None, None, dict[int, dict[tuple[int, str], Volume]]]:
+    """Map each host's id to its rows of volumes, by environment id and name; 0 to the unbound ones that wait."""
+    found: dict[int, dict[tuple[int, str], Volume]] = {}
+    for place, row in enumerate(index.state.volumes.values(), 1):
+        waits = row.state == "unbound" and (len(row.found_host_ids) > 1 or row.silent_host_ids or row.lookalike)
+        if row.host_id is not None or waits:
+            found.setdefault(row.host_id or 0, {})[row.environment_id, row.name] = row
+        if place % ITEMS_PER_CHECKPOINT == 0:
+            yield
+    return found
+
+
 def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, ListedVolume]]:
     """Return a host's volumes by id: those that its containers use, and those recorded as left behind on it."""
+    yield from index.precompute(stored_volumes)
     found: dict[int, list[Mount]] = {}
     steps = count(1)
     for row in index.containers_of_host.get(host_id, ()):
@@ -210,32 +223,37 @@ def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Li
 def _without_mounts(index: Index, host_id: int) -> Iterator[ListedVolume]:
     """Yield what containers have left on a host, and the anonymous volumes that only their images declare."""
     host = index.state.hosts.get(host_id)
+    yield from (_unmounted_volume(host, name) for name in host.outdated_volumes) if host and not host.removed else ()
+    held = {one for each in index.containers_of_host.get(host_id, ()) if not each.removed for one in each.volume_ids}
+    for row in index.found(stored_volumes).get(host_id, {}).values():
+        listed = _listed(host_id, row.environment_id, row.name, row.created)
+        services = (each for each in map(index.state.services.get, row.service_ids) if each and each.removed is None)
+        if not row.path:
+            yield listed
+        elif row.id not in held:
+            yield msgspec.structs.replace(listed, name=None, path=row.path, holders=(*services,))
     if host is None or host.removed is not None:
         return
-    yield from (_unmounted_volume(host, name) for name, _ in host.volumes)
-    yield from (_unmounted_volume(host, name) for name in host.outdated_volumes)
-    for left in host.anonymous_volumes:
-        service = index.state.services.get(left.service_id)
-        if service is not None and service.removed is None:
-            yield msgspec.structs.replace(
-                _unmounted_volume(host, left.name), name=None, path=left.path, holders=(service,)
-            )
-    for row in index.containers_of_host.get(host_id, ()):
-        for path, name in row.anonymous_volumes.items() if row.removed is None else ():
-            if path not in row.launch.data_volumes:
-                yield msgspec.structs.replace(_unmounted_volume(host, name), name=None, path=path, holders=(row,))
+    for each in index.containers_of_host.get(host_id, ()):
+        for path, name in each.anonymous_volumes.items() if each.removed is None else ():
+            if path not in each.launch.data_volumes:
+                yield msgspec.structs.replace(_unmounted_volume(host, name), name=None, path=path, holders=(each,))
 
 
 def _unmounted_volume(host: Host, name: str) -> ListedVolume:
     """Return a volume without mounts. Its creation time is unknown, so that of its host is used."""
-    number = volume_id(host.id, host.environment_id, name)
+    return _listed(host.id, host.environment_id, name, host.created)
+
+
+def _listed(host_id: int, environment_id: int, name: str, created: int) -> ListedVolume:
+    number = volume_id(host_id, environment_id, name)
     return ListedVolume(
         id=number,
-        environment_id=host.environment_id,
-        created=host.created,
+        environment_id=environment_id,
+        created=created,
         removed=None,
-        key=f"volume/{host.environment_id}/{number}",
-        host_id=host.id,
+        key=f"volume/{environment_id}/{number}",
+        host_id=host_id,
         name=name,
         engine_name=None if is_folder(name) else name,
     )
@@ -267,7 +285,7 @@ def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterat
 
 def all_volumes(index: Index, on_disk: VolumeLister = lambda host_id: ()) -> Iterator[ListedVolume | None]:
     """Yield all volumes ordered by id, host by host, with pauses."""
-    for host_id in sorted({*index.state.hosts, *index.containers_of_host}):
+    for host_id in sorted({0, *index.state.hosts, *index.containers_of_host}):
         yield from volumes_of_host(index, host_id, on_disk)
 
 

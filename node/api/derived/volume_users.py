@@ -14,7 +14,7 @@ from node.api.derived.index import Index
 from node.api.derived.rows import ListedVolume
 from node.model import Container, Service
 from node.state.launch_history import earlier_launches
-from node.state.resources.volumes import local_volumes, sources_of
+from node.state.resources.volumes import sources_of
 from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
@@ -63,19 +63,15 @@ def copy_status(index: Index, volume: ListedVolume) -> Literal["incomplete", "ou
 
 
 def homes_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], set[int]]]:
-    """Map (environment id, name of a local volume) to the hosts on which a container has it or has left it.
+    """Map (environment id, name of a volume) to the hosts to which it is bound.
 
     The map is the generator's return value; it yields only so that other tasks can run.
     """
     found: dict[tuple[int, str], set[int]] = {}
-    for host in index.rows("hosts"):
-        for name, _ in host.volumes if host.removed is None else ():
-            found.setdefault((host.environment_id, name), set()).add(host.id)
-        yield
-    for place, row in enumerate(index.rows("containers"), 1):
-        for name in local_volumes(row.launch) if row.removed is None and row.host_id is not None else ():
-            found.setdefault((row.environment_id, name), set()).add(row.host_id)
-        if place % ROWS_PER_CHECKPOINT == 0 or row.launch.data_volumes:
+    for place, row in enumerate(index.state.volumes.values(), 1):
+        if row.state == "bound" and row.host_id is not None and not row.is_disposable:
+            found.setdefault((row.environment_id, row.name), set()).add(row.host_id)
+        if place % ROWS_PER_CHECKPOINT == 0:
             yield
     return found
 

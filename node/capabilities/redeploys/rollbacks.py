@@ -14,6 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from node import commands as c
+from node.lists import abbreviate
 from node.model import (
     STEADY_MS,
     Container,
@@ -33,9 +34,9 @@ from node.state.jobs import has_ended, runs_once
 from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
 from node.state.resources.inherited_mounts import effective_launches
+from node.state.resources.slot_volumes import anonymous_paths
 from node.state.resources.volumes import (
     anonymous_data,
-    anonymous_paths,
     folder_keys,
     may_lose_data,
     overlapping_keys,
@@ -43,9 +44,8 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import abandoned_data, without_relative_paths, write_same_data
-from node.state.rules.move_label_removal import data_in_use
-from node.state.rules.trackable_data import untracked_in
+from node.state.rules.kept_data import MAX_NAMED, abandoned_data, without_relative_paths
+from node.state.rules.single_writer import write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
@@ -128,8 +128,7 @@ def _written_sources(launch: LaunchConfig) -> list[str]:
 def writes_data(view: StackView, service: Service) -> bool:
     """Return whether a service can write to something that outlives its containers, other than a socket."""
     sources = (name for each in launches_in(service) for name in _written_sources(each))
-    left = (each.service_id for host in view.state.hosts.values() for each in host.anonymous_volumes)
-    has_anonymous = service.id in left or any(map(anonymous_data, view.containers[service.id]))
+    has_anonymous = bool(_left_paths(view, service)) or any(map(anonymous_data, view.containers[service.id]))
     return has_anonymous or any(not name.endswith(".sock") for name in sources)
 
 
@@ -303,10 +302,10 @@ def _writes_since(view: StackView, target: Release) -> dict[DataUse, str]:
         before = version_numbered(row, numbers[row.id]) if row.id in numbers else None
         uses = {use for each in _versions_since(view, row, numbers.get(row.id)) for use in _writes_of(each)}
         found |= dict.fromkeys(sorted(uses.difference(_writes_of(before) if before else ())), row.name)
-    # Hosts remember the volumes of removed services, but not their images.
+    # Volumes remember their removed services, but not the images of those.
     later = {one.id for each in view.stack.releases if each.number > target.number for one in each.services}
     removed = later - view.services.keys()
-    left = (name for host in view.state.hosts.values() for name, user in host.volumes if user in removed)
+    left = (row.name for row in view.state.volumes.values() if not removed.isdisjoint(row.service_ids))
     return found | {DataUse(name, ""): "a removed service" for name in left}
 
 
@@ -345,7 +344,11 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
 
 def _added_data(row: Service, released: ReleasedService, anonymous: Collection[str] = ()) -> str:
     version = version_numbered(row, released.version)
-    return "" if version is None else abandoned_data(row, version.launch, version.sidekicks, anonymous)
+    return (
+        ""
+        if version is None
+        else abbreviate(abandoned_data(row, version.launch, version.sidekicks, anonymous), MAX_NAMED)
+    )
 
 
 def _has_old_containers(row: Service, released: ReleasedService) -> bool:
@@ -365,8 +368,11 @@ def _unmounted_paths(view: StackView, row: Service, released: ReleasedService) -
 
 
 def _anonymous_paths(view: StackView, row: Service) -> list[str]:
-    left = (each for host in view.state.hosts.values() if host.removed is None for each in host.anonymous_volumes)
-    return [*anonymous_paths(view.containers[row.id]), *(each.path for each in left if each.service_id == row.id)]
+    return [*anonymous_paths(view.containers[row.id]), *_left_paths(view, row)]
+
+
+def _left_paths(view: StackView, row: Service) -> list[str]:
+    return [each.path for each in view.state.volumes.values() if each.path and row.id in each.service_ids]
 
 
 def _restore_version(view: StackView, row: Service, released: ReleasedService) -> list[c.ServiceCommand] | str:
@@ -383,10 +389,6 @@ def _restore_version(view: StackView, row: Service, released: ReleasedService) -
         return []
     if version is None or (released.images and version.launch.image not in released.images):
         return "no longer has that version in its history"
-    if lost := data_in_use(view.state, row, view.containers[row.id], version.launch, version.sidekicks).warning:
-        return lost
-    if untracked := untracked_in(effective_launches(version.launch, version.sidekicks)):
-        return f"would keep untracked data in {untracked.place}"
     in_use = snapshot_service(row, view.secrets).secrets
     for name, identity in released.secrets.items():
         # Nothing protects an unused secret from members who may not change this stack.

@@ -14,7 +14,6 @@ import msgspec
 import trio
 
 from node.model import Host
-from node.model.images import image_name_error
 from node.parts import Part
 from node.peers.rpc import (
     TEXT,
@@ -27,7 +26,7 @@ from node.peers.rpc import (
 )
 from node.ports import ComposeContainer, EngineError, EngineVolume, HasState, OutcomeUnknown
 from node.runtime.wakeup import Wakeup
-from node.state.resources.volumes import MAX_TRACKED_MOUNTS, comparable_name, is_folder
+from node.state.resources.volumes import comparable_name, is_folder
 from protocol.messages import Kind
 
 CACHE_TTL = 1.0
@@ -44,8 +43,6 @@ MAX_VOLUMES = 2048
 """Most volumes that are listed per host."""
 MAX_COMPOSE_CONTAINERS = 128
 """Most containers of a Docker Compose project that are listed per host."""
-MAX_IMAGES = 128
-"""Most images that a host inspects for one request."""
 
 
 LIST_VOLUMES = Rpc(Kind.VOLUMES, TEXT, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
@@ -54,10 +51,6 @@ FIND_COMPOSE_CONTAINERS = Rpc(
     Kind.COMPOSE_CONTAINERS, TEXT, msgpack_codec(list[ComposeContainer]), timeout=REPLY_TIMEOUT, errors=(EngineError,)
 )
 """Searches as `VolumeInventory.find_compose_containers` does, for the name of a project."""
-FIND_IMAGE_VOLUMES = Rpc(
-    Kind.IMAGE_VOLUMES, TEXT, msgpack_codec(dict[str, list[str]]), timeout=REPLY_TIMEOUT, errors=(EngineError,)
-)
-"""Searches as `VolumeInventory.find_image_volumes` does, for images that are separated by NUL."""
 REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
 """Removes a volume by name.  Returns why Docker has refused, or an empty string."""
 
@@ -70,8 +63,6 @@ class VolumeEngine(Protocol):
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]: ...
 
     async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]: ...
-
-    async def find_image_volumes(self, image: str) -> Sequence[str] | None: ...
 
     async def list_compose_containers(self) -> Sequence[ComposeContainer]: ...
 
@@ -101,7 +92,6 @@ class VolumeInventory:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = LIST_VOLUMES.serve(self._handle_listing) | REMOVE_VOLUME.serve(self._handle_removal)
         handlers |= FIND_COMPOSE_CONTAINERS.serve(self._handle_compose_search)
-        handlers |= FIND_IMAGE_VOLUMES.serve(self._handle_image_search)
         return Part("volumes", self.run, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -149,17 +139,6 @@ class VolumeInventory:
         """
         return await FIND_COMPOSE_CONTAINERS.gather(self.link, hosts, project)
 
-    async def find_image_volumes(self, hosts: Collection[Host], images: Collection[str]) -> dict[str, set[str]]:
-        """Return the paths for which `images` declare a `VOLUME` on any of the `hosts`, by image.
-
-        An image is left out if no host that answers has it.
-        """
-        replies = await FIND_IMAGE_VOLUMES.gather(self.link, hosts, "\0".join(sorted(images)[:MAX_IMAGES]))
-        declared: dict[str, set[str]] = {}
-        for image, paths in (each for reply in replies.values() for each in reply.items()):
-            declared.setdefault(image, set()).update(paths)
-        return declared
-
     async def remove(self, host: Host, name: str) -> None:
         """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
         try:
@@ -181,11 +160,6 @@ class VolumeInventory:
         wanted, containers = comparable_name(project), await self.engine.list_compose_containers()
         found = [each for each in containers if each.data and comparable_name(each.project) == wanted]
         return found[:MAX_COMPOSE_CONTAINERS]
-
-    async def _handle_image_search(self, caller: PeerCaller, images: str) -> dict[str, list[str]]:
-        valid = (each for each in images.split("\0")[:MAX_IMAGES] if image_name_error(each) is None)
-        found = {image: await self.engine.find_image_volumes(image) for image in valid}
-        return {image: list(paths[:MAX_TRACKED_MOUNTS]) for image, paths in found.items() if paths is not None}
 
     async def _ask(self, host: Host) -> None:
         found = await LIST_VOLUMES.call(self.link, host.node, "")

@@ -25,12 +25,12 @@ from node.peers.stream_messages import Ended, ExecOutput, Input, ReceiveVolumes,
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import pull_login
-from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
+from node.plan.leader.placement.arrival import check_arrival
 from node.ports import OUT, CopyPass, Engine, EngineError, Unavailable, VolumeCopier
 from node.runtime.error_groups import first_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.resources.migration_groups import MigrationGroup, replaced_units
+from node.state.resources.migration_groups import MigrationGroup, migration_groups_on, replaced_units
 from node.state.tables.volume_moves import MAX_ERROR, open_moves
 from protocol.ids import NodeId
 
@@ -186,7 +186,7 @@ class VolumeMover:
         await self._check(host.id, move)
 
     def _migration_group(self, source: Host, move: VolumeMove) -> MigrationGroup:
-        found = (each for each in find_migration_groups(self.replica.state, source) if each.volumes == move.volumes)
+        found = (each for each in migration_groups_on(self.replica.state, source) if each.volumes == move.volumes)
         if (group := next(found, None)) is None:
             raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
         return group

@@ -15,7 +15,6 @@ from node.cli.errors import CliError, Interrupted
 from node.cli.output import clean
 from node.cli.releasing import follow_release
 from node.cli.session import ApiSession
-from node.cli.shared_data import warn_of_shared_data
 from node.cli.waiting import outcome_verb
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
 
@@ -109,7 +108,6 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
             _rescue_passwords(launch)
         raise
     _print_result(launch, row, outcome_verb(session, "started" if launch.stack_id is None else "upgraded"))
-    warn_of_shared_data(session, [row["name"]])  # Last, so that an interruption cannot cost the passwords.
 
 
 def deploy_to_swarm(launch: TemplateLaunch, *, yes: bool, dry_run: bool) -> None:

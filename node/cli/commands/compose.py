@@ -35,7 +35,6 @@ from node.cli.options import connection_options, list_options, progress_options
 from node.cli.output import clean
 from node.cli.releasing import describe_release, restore_release, rolls_back_by_release
 from node.cli.session import ApiSession, is_coloured, pass_session
-from node.cli.shared_data import warn_of_shared_data
 from node.compose.plan import PlanEntry, PlanOptions
 from node.compose.syntax import render_yaml
 from node.compose.write import merged_config
@@ -157,8 +156,7 @@ def _load_deployment(
 
 
 def _finish(deployment: Deployment, names: Sequence[str], *, follows: bool = False) -> None:
-    """Warn of data with several writers; then print the services for --json, or follow their logs."""
-    warn_of_shared_data(deployment.stack.session, [deployment.stack.name])
+    """Print the services for --json, or follow their logs."""
     if deployment.stack.session.settings.json:
         click.echo(json.dumps(deployment.stack.rows(names), indent=2))
     elif follows:

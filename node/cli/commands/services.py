@@ -20,7 +20,7 @@ from node.cli.inputs import check_name, health_options, launch_config, launch_op
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, NameNotFound, candidates_of, pick
 from node.cli.options import connection_options, list_options, output_options, wait_options
-from node.cli.output import Column, age_column, clean, message_of, state_of
+from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.session import ApiSession, pass_session
 from node.cli.targets import (
     WITHOUT_CONTAINERS,
@@ -32,8 +32,6 @@ from node.cli.targets import (
 )
 from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome_verb, wait_for
 lazy from node.cli.client import ApiFailure
-lazy from node.model import LaunchConfig, ServiceConfig
-lazy from node.state.rules.single_writer import shared_volume_warning
 
 Json = dict[str, Any]
 STOPPED_STATES = frozenset({"inactive", "deactivating", "updating-inactive", "removing"})
@@ -233,7 +231,6 @@ def create(
     body |= {"assignServiceIpAddress": True} if vip else {}
     body |= selector_fields(selector_link, selector_container) | schedule_fields(schedule, timezone, run_timeout)
     made = create_in_stack(session, "service", stack, body, may_create=create_stack)
-    _warn_of_shared_volume(session, stack, body)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
         made = session.act("service", made["id"], "activate")
@@ -242,14 +239,6 @@ def create(
     session.printer.one(made, f"{made['id']}  {name}")
     announce_domains(session, made)
     note_next_run(session, made)
-
-
-def _warn_of_shared_volume(session: ApiSession, stack: str, body: Json) -> None:
-    if body["scale"] <= 1 or not (mounts := body["launchConfig"].get("dataVolumes")):
-        return
-    launch = LaunchConfig(image_uuid="", data_volumes=tuple(mounts), labels=body["launchConfig"].get("labels", {}))
-    if warning := shared_volume_warning(ServiceConfig(name=body["name"], scale=body["scale"], launch=launch), stack):
-        session.note(clean(f"warning: {warning}"))
 
 
 _LABEL_OPTION = click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="A label.")

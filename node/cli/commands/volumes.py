@@ -1,4 +1,4 @@
-"""`volume`: list, inspect, remove and prune the volumes and bind-mounted folders on all hosts."""
+"""`volume`: list, inspect, bind, rename and remove the volumes and bind-mounted folders on all hosts."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -40,12 +40,16 @@ for _each in (move, moves, repository, schedule, *BACKUP_COMMANDS):
 def _users_of(row: Json) -> str:
     if row.get("copy"):
         return f"({row['copy']} copy)"
+    if row["binding"] == "unbound":
+        return f"(waits for `node volume bind`; copies: {', '.join(row['copies']) or 'none found'})"
+    if row["binding"] == "released" and not row["usedBy"]:
+        return "(released)"
     return ", ".join(each["name"] + (" (rollback)" if each["forRollback"] else "") for each in row["usedBy"])
 
 
 _COLUMNS = (
     Column("ID", lambda row: row["id"], is_wide=True),
-    Column("NAME", lambda row: row["description"] or row["name"] or f"(anonymous) {row['path']}"),
+    Column("NAME", lambda row: row["description"] or row["alias"] or row["name"] or f"(anonymous) {row['path']}"),
     Column("HOST", lambda row: row["host"]),
     Column("SIZE", lambda row: render_size(row["sizeBytes"])),
     Column("USED BY", _users_of),
@@ -69,6 +73,39 @@ def ls(session: ApiSession) -> None:
 def inspect(session: ApiSession, volume: str) -> None:
     """Print all fields of a volume, as JSON; write HOST:NAME if several hosts have one of its name."""
     session.printer.one(pick(list_volumes(session), volume, "volume", session.where).row)
+
+
+@command.command("bind", examples=("node volume bind shop_db h2", "node volume bind /srv/uploads h1 --empty"))
+@click.argument("volume")
+@click.argument("host")
+@click.option("--empty", is_flag=True, help="Agree that its containers start without data if HOST has none.")
+@connection_options()
+@pass_session
+def bind(session: ApiSession, volume: str, host: str, empty: bool) -> None:
+    """Choose the host whose copy of a volume or folder the containers use. Nothing is copied or deleted.
+
+    The copy that they have used so far is released. To take the data along, use `node volume move`.
+    """
+    found = session.find("host", host)
+    name = next((each.row["name"] for each in list_volumes(session) if each.row["alias"] == volume), volume)
+    session.client.post(f"{session.path('host', found.id)}/?action=bindvolume", {"name": name, "empty": empty})
+    session.note(clean(f"{volume} is bound to {found.row['name']}"))
+
+
+@command.command("rename", examples=("node volume rename shop_db shop_postgres",))
+@click.argument("volume")
+@click.argument("name")
+@connection_options()
+@pass_session
+def rename(session: ApiSession, volume: str, name: str) -> None:
+    """Give a volume the name that your compose files use for it from now on. In Docker its name stays."""
+    known = [each for each in list_volumes(session) if each.row["binding"] and each.row["hostId"]]
+    copies = [each for each in known if volume in each.names]
+    found = copies[0] if copies else pick(known, volume, "volume", session.where)
+    if "rename" not in found.row["actions"]:
+        raise CliError(f"{clean(found.names[0])} cannot be renamed", "only a named volume can")
+    session.client.post(f"{session.path('volume', found.id)}/?action=rename", {"name": name})
+    session.note(clean(f"{found.names[1]} is now called {name}"))
 
 
 _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")

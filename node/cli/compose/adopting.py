@@ -27,8 +27,8 @@ from node.model import ServiceConfig
 from node.model.hosts import DATA_SEARCH_LABEL
 from node.plan.host.spec import CLUSTER_LABEL
 from node.state.resources.inherited_mounts import effective_launches
-from node.state.resources.volumes import comparable_name, is_system_path, is_within, local_volumes, mounts_with_targets
-from node.state.rules.affinity import is_global
+from node.state.resources.volume_needs import local_data
+from node.state.resources.volumes import comparable_name, is_system_path, is_within, mounts_with_targets
 from node.state.rules.databases import database_kind, server_in
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, exclusive_volumes
@@ -255,7 +255,7 @@ def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:
     the cluster would use other volumes than those of `containers`.
     """
     stack, report, session = deployment.stack, deployment.report, deployment.stack.session
-    _check_volume_homes(session, containers)
+    chosen = _volumes_to_bind(session, containers)
     way_back = f"`node compose stop`, then `docker compose up -d --force-recreate` on {containers[0].host['name']}"
     report.info(f"The containers of Docker Compose are kept. To go back: {way_back}")
     for each in containers:
@@ -264,6 +264,10 @@ def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:
         # With `restart: always`, Docker would start the container again after a reboot.
         _ask_docker(session, each.host, "POST", f"{path}/update", {"RestartPolicy": {"Name": "no"}})
         _ask_docker(session, each.host, "POST", f"{path}/stop", timeout=None)
+    for name in chosen:  # Even an empty one is the project's.
+        session.client.post(
+            f"{session.path('host', containers[0].host['id'])}/?action=bindvolume", {"name": name, "empty": True}
+        )
     # Containers of an earlier `up` have failed on the project's volumes or ports, and would retry only in a minute.
     stack.refresh(with_containers=True)
     for name in {each.successor.name for each in containers}:
@@ -272,21 +276,20 @@ def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:
                 session.client.delete(session.path("container", row["id"]))
 
 
-def _check_volume_homes(session: ApiSession, containers: Sequence[Adoptable]) -> None:
-    """Raise CliError unless the cluster will use the volumes on the project's host, and not others of their names."""
-    homes = {(row["name"], row["hostId"]) for row in session.list("volume", removed_null="") if not row.get("copy")}
+def _volumes_to_bind(session: ApiSession, containers: Sequence[Adoptable]) -> list[str]:
+    """Return the volumes and folders that the stack takes over. Raises CliError if it has its own copy elsewhere."""
+    host, names = containers[0].host, set[str]()
     for each in containers:
-        config, host = each.successor, each.host
-        mounted = {mount.get("Name") for mount in each.row.get("Mounts") or ()}
-        used = {name for launch in launches_of(config.launch, config.sidekicks) for name in local_volumes(launch)}
-        is_placed_there = host_of(config) == host["name"].lower() or is_global(config.launch.labels)
-        for name in sorted(used & mounted):
-            if (name, host["id"]) not in homes and (not is_placed_there or name in dict(homes)):
-                try_ = (
-                    f"if the stack has taken over before, leave --adopt out; if its own {name} holds nothing of value,"
-                    f" remove that with `node compose rm` and `node volume rm`, and run this with --on {host['name']}"
-                )
-                raise CliError(f"the cluster would not use the volume {name} of {each.title}", try_=try_)
+        launches = launches_of(each.successor.launch, each.successor.sidekicks)
+        names |= {name for launch in launches for name in local_data(launch)} & {*data_mounts(each.row).values()}
+    for row in session.list("volume", removed_null=""):
+        if row["name"] in names and row["binding"] == "bound" and row["hostId"] != host["id"]:
+            try_ = (
+                f"if the stack has taken over before, leave --adopt out; to use the copy on {host['name']} instead, run"
+                f" `node compose stop` and `node volume bind {row['name']} {host['name']}` first"
+            )
+            raise CliError(clean(f"the cluster has its own {row['name']} on another host"), try_=clean(try_))
+    return sorted(names)
 
 
 def _ask_docker(

@@ -30,9 +30,9 @@ from node.compose.pinning import find_host_dependencies, host_of, pick_common_ho
 from node.compose.project import Project, named_volumes
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.model.file_trees import MAGIC, NOT_UPDATED
-from node.state.resources.volumes import is_folder, is_system_path, local_data, may_lose_data
+from node.state.resources.volume_needs import local_data
+from node.state.resources.volumes import is_folder, is_system_path, may_lose_data
 from node.state.rules.affinity import ON_LABEL
-from node.state.rules.single_writer import contested_volume, shared_volume_warning
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
@@ -109,16 +109,7 @@ def adapt_to_cluster(
         report.info(clean(_describe(each)))
         for warning in _warnings(each, around, is_in_place=bool(host) and host == _own_host(session)):
             report.warn(clean(warning))
-    _warn_of_writers(project, planned, report)
     return planned
-
-
-def _warn_of_writers(project: Project, planned: Project, report: Report) -> None:
-    """Warn of replicas that write to one relative path, unless it is a text file or a copy in the `planned` project."""
-    for name, each in project.services.items():
-        is_relative = contested_volume(each.config, stack=project.name) in project.relative_mounts
-        if is_relative and (warning := shared_volume_warning(planned.services[name].config, project.name)):
-            report.warn(clean(f"{name}: {warning}"))
 
 
 def _launches(configs: Sequence[ServiceConfig]) -> list[LaunchConfig]:

@@ -4,8 +4,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from node.migrations.formats.snapshot import PlainState
-from node.migrations.formats.to_6_launches import MOVE_LABEL, Plain, data_of, may_lose_data, unit_of, versions_of
+from node.migrations.formats.to_6_launches import (
+    MOVE_LABEL,
+    Plain,
+    data_of,
+    may_lose_data,
+    providers_of,
+    unit_of,
+    versions_of,
+)
 from node.migrations.formats.to_6_records import mark_unconfirmed, restore_records
+from node.migrations.formats.to_6_volumes import create_volumes
 
 
 def migrate(state: PlainState) -> None:
@@ -23,10 +32,11 @@ def migrate(state: PlainState) -> None:
         for launch in (each for unit in _stored_units(service) for each in unit.values()):
             _retire_seeds(launch)
         if service.get("removed") is None:
-            _suspend_move_labels(state, service, containers[service["id"]])
+            _remove_ignored_labels(state, service, containers[service["id"]])
     if state["cluster"].pop("awaits_data_search", False):
         for service in (each for each in services if each.get("removed") is None):
             restore_records(state, service, containers)
+    create_volumes(state)
 
 
 def _replace_wheels(state: PlainState) -> None:
@@ -57,14 +67,14 @@ def _retire_seeds(launch: Plain) -> None:
             mount.update(target=f"/run/corral/seeds{mount['target']}.seed", uid=0, gid=0, mode=0o400)
 
 
-def _suspend_move_labels(state: PlainState, service: Plain, rows: list[Plain]) -> None:
-    """Suspend each `corral.move=always` that would give up another container's data.
+def _remove_ignored_labels(state: PlainState, service: Plain, rows: list[Plain]) -> None:
+    """Remove each `corral.move=always` that format 5 has ignored, since it would give up another container's data.
 
     Under that label the service may have left any of its recorded copies for an empty one, so none is confirmed.
     """
     for number, unit in enumerate(_stored_units(service)):
-        suspended = _suspend_in(unit)
-        for name in data_of(suspended, state) if number == 0 else ():
+        unlabelled = _remove_in(unit)
+        for name in data_of(unlabelled, state) if number == 0 else ():
             for host in state.get("hosts", {}).values():
                 if host["environment_id"] == service["environment_id"] and name in dict(host.get("volumes", ())):
                     mark_unconfirmed(host, name, service["id"])
@@ -73,27 +83,16 @@ def _suspend_move_labels(state: PlainState, service: Plain, rows: list[Plain]) -
         if row.get("desired") != "removed":  # The outdated volumes of a replaced container must not attract others.
             units[row.get("deployment_unit", "")][row.get("sidekick", "")] = row["launch"]
     for unit in units.values():
-        _suspend_in(unit)
+        _remove_in(unit)
 
 
-def _suspend_in(unit: dict[str, Plain]) -> list[Plain]:
-    """Suspend the label of each provider of `volumes_from` that lacks a user's consent, and return those configs."""
+def _remove_in(unit: dict[str, Plain]) -> list[Plain]:
+    """Remove the label of each provider of `volumes_from` that lacks a user's consent, and return those configs."""
     names = set[str]()
     for launch in unit.values():
         if not may_lose_data(launch) and launch.get("labels", {}).get("corral.volumes_from") != "disposable":
-            names |= _providers(launch, unit)
+            names |= providers_of(launch, unit)
     found = [unit[name] for name in sorted(names) if unit[name].get("labels", {}).get(MOVE_LABEL) == "always"]
     for launch in found:
-        launch["labels"][MOVE_LABEL] = "suspended"
-    return found
-
-
-def _providers(launch: Plain, unit: dict[str, Plain]) -> set[str]:
-    """Return the keys in `unit` of a container's direct and indirect providers; an unknown name means the primary."""
-    keys = {name.lower(): name for name in unit}
-    found, waiting = set[str](), list(launch.get("dataVolumesFromLaunchConfigs", ()))
-    while waiting:
-        if (name := keys.get(waiting.pop().lower(), "")) in unit and name not in found:
-            found.add(name)
-            waiting += unit[name].get("dataVolumesFromLaunchConfigs", ())
+        del launch["labels"][MOVE_LABEL]
     return found

@@ -7,7 +7,15 @@ gets a record that is *unconfirmed* for the service. The scheduler does not choo
 from collections.abc import Mapping
 
 from node.migrations.formats.snapshot import PlainState
-from node.migrations.formats.to_6_launches import Plain, data_of, is_global, requested_host, unit_of, versions_of
+from node.migrations.formats.to_6_launches import (
+    Plain,
+    copies_needed,
+    data_of,
+    is_global,
+    requested_host,
+    unit_of,
+    versions_of,
+)
 
 _GLOBAL_SLOTS = (0, -1)
 """The numbers in `volume_slots` of a copy that only global services have left."""
@@ -25,7 +33,7 @@ def restore_records(state: PlainState, service: Plain, containers: Mapping[int |
     }
     if rows and all(everyone.get(row.get("host_id"), {}).get("removed") is not None for row in rows):
         return  # A user has given the data up with its host.
-    needed = _copies_needed(service)
+    needed = copies_needed(service)
     for name in _used_data(state, service, is_idle=all(row.get("removed") is not None for row in rows)):
         own = [row for row in rows if row.get("host_id") in hosts and name in data_of([row["launch"]], state)]
         known = {row["host_id"] for row in own if row.get("removed") is None}
@@ -61,13 +69,6 @@ def _used_data(state: PlainState, service: Plain, *, is_idle: bool) -> list[str]
         return data_of(mounted, state)
     used = data_of((each for one in versions if not one.get("never_ran") for each in unit_of(one).values()), state)
     return [name for name in data_of(mounted, state) if name in used]
-
-
-def _copies_needed(service: Plain) -> int:
-    """Return the scale of a service that may have data on each of its hosts, otherwise 1."""
-    labels = {key: value for each in unit_of(service).values() for key, value in each.get("labels", {}).items()}
-    has_rule = "corral.volumes" not in labels and "io.rancher.scheduler.affinity:container_label_ne" in labels
-    return max(1, int(service.get("scale", 1))) if has_rule or labels.get("corral.volumes") == "per-host" else 1
 
 
 def _users(host: Plain, name: str) -> set[int]:

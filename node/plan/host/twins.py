@@ -32,7 +32,7 @@ from node.state.rules.databases import (
     runs_server,
     server_in,
 )
-from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, accepts_writers, contested_volume, written_sources
+from node.state.rules.single_writer import SHARED, VOLUMES_LABEL, accepts_writers, written_sources
 from node.steps import Steps
 
 REPORT_DELAY_MS = 15_000
@@ -188,9 +188,7 @@ class Twins:
 
     def _exclusive_data(self, row: Container) -> dict[object, str]:
         """Return location → name for the data that a container writes; empty if its service has several writers."""
-        launch, service = row.launch, self._state.services.get(row.service_id or 0)
-        if service and contested_volume(service, self._shared, stack=self._state.stacks[service.stack_id].name):
-            return {}
+        launch = row.launch
         written = [name for name in written_sources(launch) if name not in launch.shared_volumes]
         own = [name for name in written if name not in DATA_ROOTS]
         return {self._location(row, name): name for name in own or written}

@@ -5,17 +5,20 @@ ports and name count as taken. A *slot* is a container's number within its servi
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from random import Random
 
 import msgspec
 
 from node.commands import Placement, SingleCommand, encode_command
-from node.model import Container, Service, State
+from node.model import Container, Service, State, Volume
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs
 from node.state import Allocations
 from node.state.indexes import NameIndex
+from node.state.resources.volume_index import VolumeIndex
+from node.state.resources.volume_needs import VolumeUnit
+from node.state.resources.volume_users import blank_volume, bound_volume
 from node.steps import Steps
 from protocol.ids import NodeId
 
@@ -73,13 +76,15 @@ class PlanBuilder:
         allocations: Allocations | None = None,
         moves: MoveBudget | None = None,
         *,
+        volumes: VolumeIndex | None = None,
         lost: Collection[NodeId] = (),
         dead_for: Mapping[NodeId, float] = frozendict(),
     ) -> None:
         """Start an empty plan for `state` at `now`, in milliseconds since the epoch.
 
-        `allocations` is the index of the resources in use, and must match `state`. Reservations are added to it until
-        they are released. `lost` holds the nodes whose whole machine is unreachable, not only their daemon.
+        `allocations` and `volumes` are the indexes of the resources in use, and must match `state`. Reservations are
+        added to them until they are released. `lost` holds the nodes whose whole machine is unreachable, not only their
+        daemon.
         """
         self.state = state
         self.now = now
@@ -91,7 +96,7 @@ class PlanBuilder:
         self.dead_for = dead_for
         """Seconds since gossip declared a node dead."""
         self.allocations = allocations or Allocations(state.containers.values())
-        self.scheduler = Scheduler(state, self.allocations)
+        self.scheduler = Scheduler(state, self.allocations, volumes)
         self.jobs = AwaitedJobs(state)
         """An index of the run-once services whose completion other services wait for."""
         self.timers: dict[int, int] = {}
@@ -104,7 +109,9 @@ class PlanBuilder:
         self._named: NameIndex | None = None
         self._bytes = 0
         self._next_id = state.next_ids.get("containers", 1)
-        self._reserved: list[tuple[Container | None, Container]] = []
+        self._reserved: list[tuple[Container | None, Container, list[tuple[Volume | None, Volume]]]] = []
+        """Each container before and after its placement, with the same pairs for its volumes."""
+        self._next_volume_id = state.next_ids.get("volumes", 1)
 
     def count_replaced(self, row: Container) -> int:
         """Return how many containers were removed from the slot of `row` in the last few minutes (not yet purged)."""
@@ -158,10 +165,28 @@ class PlanBuilder:
         self._next_id += 1
         old = self.state.containers.get(template.id)
         new = _placed(template, placement, self._next_id if old is None else old.id)
+        bound = list(self._bind(new)) if new.launch.data_volumes else []
+        new = msgspec.structs.replace(new, volume_ids=tuple(volume.id for _, volume in bound))
         if old is not None:
             self.allocations.discard(old)
         self.allocations.add(new)
-        self._reserved.append((old, new))
+        self._reserved.append((old, new, bound))
+
+    def _bind(self, row: Container) -> Iterator[tuple[Volume | None, Volume]]:
+        """Bind a planned container's volumes in the index, as the state will, and yield each row before and after."""
+        index, unit = (
+            self.scheduler.volumes.index,
+            VolumeUnit.of(self.state, self.state.services.get(row.service_id or 0, row)),
+        )
+
+        def create(environment_id: int, name: str, host_id: int | None) -> Volume:
+            self._next_volume_id += 1
+            return blank_volume(self._next_volume_id, environment_id, name, host_id, self.now)
+
+        for need in unit.needs_of(row.launch):
+            old, new = bound_volume(index, unit, need, row, create)
+            index.replace(old, new)
+            yield old, new
 
     @property
     def mark(self) -> tuple[int, int]:
@@ -174,12 +199,12 @@ class PlanBuilder:
         del self.commands[commands:]
         self._bytes = sum(len(encode_command(each)) for each in self.commands)
         self._release(reserved)
-        self.scheduler = Scheduler(self.state, self.allocations)
+        self.scheduler = Scheduler(self.state, self.allocations, self.scheduler.volumes.index)
 
     @property
     def reserved(self) -> tuple[Container, ...]:
         """Containers that this plan places."""
-        return tuple(new for _, new in self._reserved)
+        return tuple(new for _, new, _ in self._reserved)
 
     def release_reservations(self) -> Steps[None]:
         """Remove this plan's reservations from `allocations`, one in each step, since the plan may never be applied.
@@ -195,7 +220,9 @@ class PlanBuilder:
         self._release(0)
 
     def _release(self, since: int) -> None:
-        for old, new in reversed(self._reserved[since:]):
+        for old, new, bound in reversed(self._reserved[since:]):
+            for before, after in reversed(bound):
+                self.scheduler.volumes.index.replace(after, before)
             self.allocations.discard(new)
             if old is not None:
                 self.allocations.add(old)

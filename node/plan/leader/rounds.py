@@ -27,6 +27,7 @@ from node.plan.leader.services.lifecycle import plan_container, plan_service, pl
 from node.plan.leader.timers import plan_rewind
 from node.state import Allocations
 from node.state.resources.reservations import capacity_of
+from node.state.resources.volume_index import VolumeIndex
 from node.state.rules.affinity import is_global
 from node.state.units import launches_of
 from node.steps import Steps, finish
@@ -72,6 +73,7 @@ class Planner:
     def __init__(self) -> None:
         self._state: State | None = None
         self._allocations = Allocations((), with_neighbours=True)
+        self._volumes = VolumeIndex(())
         self._unread_changes: Iterator[Pair] = iter(())
         self._is_behind = False
         self._services = WorkQueue()
@@ -127,7 +129,16 @@ class Planner:
         self._requeue_unchanged(state, now)
         self._note_lost(state, view.lost)
         self._moves.refill(now)
-        plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost, dead_for=view.dead_for)
+        plan = PlanBuilder(
+            state,
+            now,
+            rng,
+            self._allocations,
+            self._moves,
+            volumes=self._volumes,
+            lost=view.lost,
+            dead_for=view.dead_for,
+        )
         placed: tuple[Container, ...] = ()
         try:
             if state.cluster.is_paused:
@@ -246,6 +257,10 @@ class Planner:
     def _note_target(self, state: State) -> Steps[None]:
         before, self._state = self._state, state
         self._unread_changes = _differences(before.containers if before else {}, state.containers)
+        for old, new in _differences(before.volumes if before else {}, state.volumes):
+            self._volumes.replace(old, new)
+            self._freed.update(row.environment_id for row in (old, new) if row is not None)
+            yield
         if before is None:
             self._services.add(state.services)
             return
@@ -344,7 +359,7 @@ def _changed(before: Mapping[int, Row], after: Mapping[int, Row]) -> Collection[
     return () if before is after else [each for each, row in after.items() if before.get(each) is not row]
 
 
-def _differences(before: Mapping[int, Container], after: Mapping[int, Container]) -> Iterator[Pair]:
+def _differences[R: Row](before: Mapping[int, R], after: Mapping[int, R]) -> Iterator[tuple[R | None, R | None]]:
     """Return each changed row as (old, new)."""
     if before is after:
         return

@@ -15,8 +15,6 @@ from node.model import Container, PortBinding
 from node.state.resources.addresses import address_number
 from node.state.resources.neighbours import NeighbourIndex
 from node.state.resources.ports import HostPorts
-from node.state.resources.volumes import folder_keys, local_folders, local_volumes
-from node.state.rules.affinity import is_global
 
 
 class Allocations:
@@ -54,23 +52,8 @@ class Allocations:
         """(Service id, host id) → number of the service's containers on the host that are not being removed."""
         self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
         """Host → its published ports."""
-        self.volumes: dict[tuple[int, str], dict[int, int]] = {}
-        """(Environment id, volume key) → host id → number of containers that mount the volume on that host.
-
-        The key is the name of a local volume, or one of the `folder_keys` of a bind-mounted folder.
-        """
-        self.volumes_of_service: dict[tuple[int, str], dict[int, int]] = {}
-        """(Service id, volume name or folder path) → host id → number of the service's containers that mount it.
-
-        Containers that are being removed are not counted.
-        """
-        self.volume_users: dict[tuple[int, str], dict[tuple[int, int], int]] = {}
-        """(Environment id, volume or writable folder) → (host id, service id or 0) → number of containers.
-
-        Containers with the label of a global service are not counted.
-        """
-        self.data_by_host: dict[int, dict[tuple[str, int], int]] = {}
-        """Host id → (volume or writable folder, service id or 0) → number of containers."""
+        self.holders: dict[int, dict[int, Container]] = {}
+        """Volume id → id → the containers that have it and are not gone."""
         for container in containers:
             self.add(container)
 
@@ -116,7 +99,7 @@ class Allocations:
 
     def _add_placed(self, container: Container, host_id: int) -> None:
         self.rows_on_host[host_id][container.id] = container
-        self._count_volumes(container, host_id, 1)
+        self.add_holder(container)
         if self._neighbours is not None:
             self._neighbours.count(container, 1)
         if container.seen.external_id is not None:
@@ -145,7 +128,10 @@ class Allocations:
 
     def _discard_placed(self, container: Container, host_id: int) -> None:
         self.rows_on_host[host_id].pop(container.id, None)
-        self._count_volumes(container, host_id, -1)
+        for volume_id in container.volume_ids:
+            del self.holders[volume_id][container.id]
+            if not self.holders[volume_id]:
+                del self.holders[volume_id]
         if self._neighbours is not None:
             self._neighbours.count(container, -1)
         if container.seen.external_id is not None:
@@ -157,22 +143,10 @@ class Allocations:
             if container.service_id is not None:
                 self.of_service_on_host[container.service_id, host_id] -= 1
 
-    def _count_volumes(self, container: Container, host_id: int, change: int) -> None:
-        launch = container.launch
-        if not launch.data_volumes:
-            return
-        names, folders = local_volumes(launch), {} if is_global(launch.labels) else local_folders(launch)
-        for key in (*names, *(key for path, writes in folders.items() for key in folder_keys(path, writes=writes))):
-            _count_on_host(self.volumes, (container.environment_id, key), host_id, change)
-        for name in (*names, *(path for path, writes in local_folders(launch).items() if writes)):
-            _count_on_host(self.data_by_host, host_id, (name, container.service_id or 0), change)
-        if container.service_id is None or not is_global(launch.labels):
-            user = (host_id, container.service_id or 0)
-            for name in (*names, *(path for path, writes in folders.items() if writes)):
-                _count_on_host(self.volume_users, (container.environment_id, name), user, change)
-        if container.service_id is not None and container.desired != "removed":
-            for name in (*names, *folders):
-                _count_on_host(self.volumes_of_service, (container.service_id, name), host_id, change)
+    def add_holder(self, container: Container) -> None:
+        """Index only the volumes of a placed container."""
+        for volume_id in container.volume_ids:
+            self.holders.setdefault(volume_id, {})[container.id] = container
 
     def count_image(self, host_id: int, image: str, change: int) -> None:
         """Add `change` (1 or -1) to the number of containers of `image` on the host."""
@@ -258,16 +232,6 @@ class Allocations:
     def numbers(self, service_id: int) -> set[int]:
         """The slots of a service that are in use."""
         return {row.number for row in self.by_service.get(service_id, {}).values() if row.number is not None}
-
-
-def _count_on_host[K, T](counts: dict[K, dict[T, int]], key: K, place: T, by: int) -> None:
-    """Change a count; places and keys without any are left out."""
-    places = counts.setdefault(key, {})
-    places[place] = places.get(place, 0) + by
-    if not places[place]:
-        del places[place]
-        if not places:
-            del counts[key]
 
 
 def _held_ports(container: Container) -> tuple[int | None, tuple[PortBinding, ...]]:

@@ -8,28 +8,25 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from node.model import Container, Host, RefusedError, Service, VolumeOptions
+from node.model import Container, Host, RefusedError, Service, State, Volume, VolumeOptions
 from node.state.jobs import is_finished_job, is_job, outlives_host
-from node.state.resources.slot_volumes import left_volumes, with_slot_volumes
-from node.state.resources.volume_copies import GLOBAL_READER_SLOT
-from node.state.resources.volume_limits import MAX_LEFT_ANONYMOUS
 from node.state.resources.volumes import (
-    MAX_REMEMBERED,
     MOVE_LABEL,
     is_folder,
+    is_on_host,
     is_on_network,
     is_within,
-    local_volumes,
-    recorded_uses,
+    service_exists,
     shared_folders,
     sources_of,
-    without_volumes,
 )
 from node.state.rules.affinity import is_global, pinned_host
 from node.state.units import launches_of
 
 MAX_GROUP_VOLUMES = 32
 """Maximum number of volumes in one migration."""
+MAX_OUTDATED = 512
+"""Maximum outdated volumes of a host."""
 
 
 class MigrationGroup(msgspec.Struct, frozen=True):
@@ -50,15 +47,13 @@ class MigrationGroup(msgspec.Struct, frozen=True):
         return list(found.values())
 
 
-def migration_groups_on(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> list[MigrationGroup]:
-    """Split the known volumes of `host` into the groups that must move together.
-
-    `rows` are the host's containers that have not been removed.
-    """
-    rows = sorted(rows, key=lambda row: row.id)
+def migration_groups_on(state: State, host: Host) -> list[MigrationGroup]:
+    """Split the volumes of `host` into the groups that must move together. Scans all volumes and containers."""
+    rows = [row for row in state.containers.values() if row.host_id == host.id and row.removed is None]
+    rows.sort(key=lambda row: row.id)
     owners: dict[str, set[int]] = {}
     volumes: dict[int, set[str]] = {}
-    for name, owner in _volume_owners(host, rows, services):
+    for name, owner in _volume_owners(state, host, rows):
         owners.setdefault(name, set())
         if owner:
             owners[name].add(owner)
@@ -81,18 +76,16 @@ def _owner(row: Container) -> int:
     return row.service_id or -row.id
 
 
-def _volume_owners(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> Iterator[tuple[str, int]]:
+def _volume_owners(state: State, host: Host, rows: Iterable[Container]) -> Iterator[tuple[str, int]]:
     """Yield each volume with a service that needs it, the negative id of a stand-alone container, or 0."""
     for row in rows:
         named = (name for name in row.launch.named_volumes if not is_on_network(row.launch, name))
         yield from ((name, _owner(row)) for name in (*named, *row.anonymous_volumes.values()))
-    live = {each for _, each in recorded_uses(host)} | {each.service_id for each in host.anonymous_volumes}
-    live = {each for each in live if each in services and services[each].removed is None}
-    # A global service that has only shared a copy does not hold it on the host.
-    owned, followers = set(host.volumes), {each for each in live if not is_global(services[each].launch.labels)}
-    uses = (use for use in recorded_uses(host) if use in owned or use[1] in followers)
-    yield from ((name, each if each in live else 0) for name, each in uses if not is_folder(name))
-    yield from ((each.name, each.service_id) for each in host.anonymous_volumes if each.service_id in live)
+    for volume in (each for each in state.volumes.values() if each.host_id == host.id and each.kind != "folder"):
+        users = [each for each in volume.service_ids if service_exists(state, each)]
+        # A global service that has only shared a copy does not hold it on the host.
+        users = [each for each in users if not is_global(state.services[each].launch.labels)] or users
+        yield from ((volume.name, each) for each in users or [0])
 
 
 def check_movable(group: MigrationGroup, services: Mapping[int, Service], settings: Mapping[str, str]) -> None:
@@ -135,24 +128,26 @@ def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[st
         for name, writes in sources_of(launch).items():
             if is_folder(name) and writes and not is_within(name, shared):
                 yield f"it writes to {name}, a folder that other programs may use too; put that data into a volume"
-            is_plain = name in local_volumes(launch) and not launch.volume_options.get(name, VolumeOptions()).options
+            is_plain = is_on_host(launch, name, ()) and not launch.volume_options.get(name, VolumeOptions()).options
             if not (is_plain or is_folder(name) or is_on_network(launch, name)):
                 yield f"its volume {name} has a driver or options; copy that by hand"
 
 
-def check_target(source: Host, target: Host, group: MigrationGroup, target_rows: Iterable[Container]) -> None:
-    """Raise RefusedError unless `target` can take the group's volumes. `target_rows` are its containers."""
+def check_hosts(state: State, source: Host, target: Host, group: MigrationGroup) -> None:
+    """Raise RefusedError unless `source` can send the group's volumes, and `target` can take them."""
+    if not source.up:
+        advice = f"if it is lost for good, `node volume rescue {source.name} --to {target.name}` restores its backups"
+        raise RefusedError("Conflict", f"{source.name} is down: bring it back; {advice}")
     if target.id == source.id or target.environment_id != source.environment_id:
         raise RefusedError("InvalidOption", f"they cannot move to {target.name}: name another host", "hostId")
     if target.state != "active" or not target.up:
         raise RefusedError("Conflict", f"{target.name} is inactive or down: see `node host ls`", "hostId")
-    used = {name for name, _ in target.volumes}.union(*(row.launch.named_volumes for row in target_rows))
+    used = {row.name for row in state.volumes.values() if row.host_id == target.id}
     if name := min(used.intersection(group.volumes), default=None):
         message = f"{target.name} has a volume {name} of its own: remove that first, or name another host"
         raise RefusedError("Conflict", message, "hostId")
-    room = MAX_LEFT_ANONYMOUS - len(target.anonymous_volumes)  # Named volumes are left to `check_room`.
-    if len(group.volumes) > min(room, MAX_REMEMBERED - len(source.outdated_volumes)):
-        message = f"{source.name} or {target.name} has too many volumes that nothing uses: see `node volume prune`"
+    if len(group.volumes) + len(source.outdated_volumes) > MAX_OUTDATED:
+        message = f"{source.name} has too many outdated copies: remove some with `node volume rm`"
         raise RefusedError("MaxLimitExceeded", message)
 
 
@@ -164,31 +159,22 @@ def replaced_units(group: MigrationGroup) -> list[list[Container]]:
     return [unit for unit in group.units if not outlives_host(unit)]
 
 
-def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tuple[Host, Host]:
-    """Return `(source, target)`, updated for a move that was completed at the time `at` (epoch ms).
+def after_move(state: State, source: Host, target: Host, group: MigrationGroup) -> tuple[Host, Host, list[Volume]]:
+    """Return `source`, `target` and the group's volumes as a completed move leaves them.
 
-    The target now owns the volumes and may run containers on them. The source's copies are marked as outdated.
+    The volumes are bound to the target, which may run containers on them. The source's copies are marked as outdated.
     """
     names = set(group.volumes)
-    named = {name: service_id for name, service_id in source.volumes if name in names}
-    slots = tuple(each for each in source.anonymous_volumes if each.name in names)
-    numbers = {name: number for name, number in source.volume_slots.items() if name in names and number > 0}
-    if not group.rows:  # A copy that was only read stays marked as such.
-        numbers |= {name: GLOBAL_READER_SLOT for name in named if source.volume_slots.get(name) == GLOBAL_READER_SLOT}
-    target = replace(
-        target, anonymous_volumes=(*target.anonymous_volumes, *slots), volume_slots=target.volume_slots | numbers
+    rows = (row for row in state.volumes.values() if row.host_id == source.id and row.name in names)
+    outdated = tuple(each for each in target.outdated_volumes if each not in names)
+    holds = tuple(each for each in target.holds if names.isdisjoint(each.volumes))
+    return (
+        replace(source, outdated_volumes=tuple(sorted(names.union(source.outdated_volumes)))),
+        replace(target, outdated_volumes=outdated, holds=holds),
+        [rehomed(row, target.id) for row in rows],
     )
-    for row in group.rows:
-        named |= dict.fromkeys(local_volumes(row.launch), row.service_id or 0)
-        left = left_volumes(replace(row, removed=at), row.number or 0, ())
-        target = with_slot_volumes(target, left, lambda service_id: True)
-    return replace(
-        without_volumes(source, names),
-        anonymous_volumes=tuple(each for each in source.anonymous_volumes if each.name not in names),
-        outdated_volumes=tuple(sorted(names.union(source.outdated_volumes))),
-    ), replace(
-        target,
-        volumes=(*target.volumes, *named.items()),
-        outdated_volumes=tuple(each for each in target.outdated_volumes if each not in names),
-        holds=tuple(each for each in target.holds if names.isdisjoint(each.volumes)),
-    )
+
+
+def rehomed(row: Volume, host_id: int) -> Volume:
+    """Return a volume whose files have been put on a host, which has yet to look at them."""
+    return replace(row, host_id=host_id, content="data" if row.kind == "anonymous" else "unknown", inode=0)

@@ -1,27 +1,12 @@
-"""Passes anonymous volumes with data from one container to the next in the same slot (position) of a service.
-
-While a container has them they are recorded in its row; between two containers, in the row of their host.
-"""
+"""Which anonymous volumes with data pass from one container to the next in the same slot (position) of a service."""
 
 import posixpath
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Iterable
 from itertools import islice
 
-from msgspec.structs import replace
-
-from node.model import Container, Host, LaunchConfig, Sidekick, SlotVolume
-from node.state.resources.volumes import (
-    MAX_NAME,
-    MAX_REMEMBERED,
-    MOVE_LABEL,
-    allows_overlap,
-    anonymous_data,
-    anonymous_paths,
-    may_lose_data,
-    why_old_stops_first,
-)
+from node.model import Container, LaunchConfig, Sidekick
+from node.state.resources.volumes import MAX_NAME, MOVE_LABEL, may_lose_data
 from node.state.rules.affinity import is_global
-from node.state.units import launches_of
 
 MAX_ANONYMOUS = 16
 """Maximum anonymous volumes recorded per container; its image decides how many it has."""
@@ -70,12 +55,9 @@ def may_leave_data(old: Iterable[Container], launch: LaunchConfig, sidekicks: It
     return any(row.anonymous_volumes or row.seen.has_unwritten_volumes for row in rows)
 
 
-def may_overlap(old: Collection[Container], launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> bool:
-    """Whether an upgrade may run containers with these configs beside a service's `old` ones."""
-    new = launches_of(launch, sidekicks)
-    if may_leave_data(old, launch, sidekicks):
-        return allows_overlap(new)
-    return why_old_stops_first((row.launch for row in old), new, anonymous_paths(old)) is None
+def anonymous_paths(rows: Iterable[Container]) -> list[str]:
+    """Return where these containers have anonymous volumes with data."""
+    return sorted({path for row in rows for path in row.anonymous_volumes})
 
 
 def slot_number(launch: LaunchConfig, number: int | None) -> int:
@@ -84,62 +66,3 @@ def slot_number(launch: LaunchConfig, number: int | None) -> int:
     It is 0 if `number` is None, or if the service's config `launch` makes it global (one container per host).
     """
     return 0 if is_global(launch.labels) else number or 0
-
-
-def inherit_slot_volumes(
-    host: Host, row: Container, number: int, predecessors: Iterable[Container]
-) -> tuple[Host, Container]:
-    """Give the new container `row` the anonymous volumes of slot `number`; return the updated host and row.
-
-    The volumes come from the host's record and from `predecessors`, the containers that `row` replaces.
-    """
-    slot = row.service_id, number, row.sidekick
-    left = [each for each in host.anonymous_volumes if each.number == number and _slot_of(each) == slot]
-    found = {each.path: each.name for each in left}
-    for old in sorted(predecessors, key=lambda each: each.id):
-        if (old.host_id, old.sidekick) == (host.id, row.sidekick):
-            found |= anonymous_data(old)
-    taken = limit_anonymous_volumes({path: name for path, name in found.items() if inherits_volume(row.launch, path)})
-    others = tuple(
-        each
-        for each in host.anonymous_volumes
-        if each.number != number or each.path not in taken or _slot_of(each) != slot
-    )
-    return replace(host, anonymous_volumes=others), replace(row, anonymous_volumes=taken)
-
-
-def left_volumes(row: Container, number: int, others: Iterable[Container]) -> tuple[SlotVolume, ...]:
-    """Return the anonymous volumes that the removed container `row` leaves in slot `number`.
-
-    Volumes that a container in `others` still uses are skipped.
-    """
-    held = {name for other in others for name in other.anonymous_volumes.values()}
-    return tuple(
-        SlotVolume(
-            name=name,
-            path=path,
-            service_id=row.service_id or 0,
-            number=number,
-            sidekick=row.sidekick,
-            left_at=row.removed or 0,
-        )
-        for path, name in anonymous_data(row).items()
-        if name not in held
-    )
-
-
-def with_slot_volumes(host: Host, left: tuple[SlotVolume, ...], exists: Callable[[int], bool]) -> Host:
-    """Return `host` with the anonymous volumes `left` added to its records.
-
-    `exists` tells whether a service id still exists. A long list loses the volumes of removed services, which no
-    container can get again.
-    """
-    volumes = host.anonymous_volumes + left
-    owners = [each.service_id for each in volumes]
-    if len(volumes) > MAX_REMEMBERED and (gone := {each for each in set(owners) if not exists(each)}):
-        volumes = tuple(each for each in volumes if each.service_id not in gone)
-    return replace(host, anonymous_volumes=volumes)
-
-
-def _slot_of(left: SlotVolume) -> tuple[int, int, str]:
-    return left.service_id, left.number, left.sidekick

@@ -77,17 +77,6 @@ def check_unclaimed(host: Host, names: Iterable[str], use: VolumeUse, tasks: Ite
         raise RefusedError("Conflict", claim.explanation)
 
 
-def restore_targets(tasks: Iterable[VolumeTask], environment_id: int) -> Iterator[tuple[str, int]]:
-    """Yield (volume, host id) for each unfinished restore, so that the volume gets no other home meanwhile.
-
-    Rescues are left out: until they end, their volumes are at home on the dead host.
-    """
-    for task in tasks:
-        is_restoring = task.operation == "restore" and task.finished is None and not task.dead_host_id
-        if is_restoring and task.environment_id == environment_id:
-            yield from ((each.name, task.host_id) for each in task.volumes)
-
-
 def volumes_in(row: Container) -> set[str]:
     """Return what Docker calls the volumes of a container, as far as the state knows them."""
     return {*row.launch.named_volumes, *row.anonymous_volumes.values()}

@@ -1,19 +1,11 @@
-"""Tracks host-local data: which volumes and folders exist on one host only, even after their containers are gone.
-
-Data is in named volumes, in bind-mounted folders, and in anonymous volumes that were written to. The cluster removes
-none of it by itself, and the scheduler brings containers back to it.
-"""
+"""Reads the mounts of launch configs: named volumes, folders of a host, and what of them can hold data. Pure."""
 
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
-from itertools import chain
-from typing import Literal
 
-import msgspec
-
-from node.model import Container, Host, LaunchConfig, State, VolumeOptions
+from node.model import Container, LaunchConfig, State, VolumeOptions
 from node.model.casing import lowercase
 
 MOVE_LABEL = "corral.move"
@@ -21,17 +13,14 @@ MOVE_LABEL = "corral.move"
 
 With the value `no`, the container stays on its host. With `always`, it may move and leave its data behind.
 """
-START_FIRST_LABEL = "corral.start_first"
-"""A container's label: with `always` an upgrade may start it while the old one writes to the same data."""
 SHARED_SETTING = "storage.shared.folders"
 """Folders that have the same files on every host, such as mounts of NFS; separated by commas."""
 NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre"})
 MAX_TRACKED_MOUNTS = 64
-"""Maximum volumes, and maximum folders, of one container that the scheduler tracks."""
-MAX_REMEMBERED = 512
-"""Maximum outdated volumes of a host."""
+"""Maximum mounts that a host lists of a foreign container or an image."""
 MAX_NAME = 255
 """The longest volume name that Docker accepts."""
+VOLUME_NAME = r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}"
 MAX_DEPTH = 12
 """Maximum number of a folder's ancestors that are indexed. Overlaps with deeper ancestors are not detected."""
 _PLAIN = VolumeOptions()
@@ -51,68 +40,6 @@ _IN_SYSTEM_TREES = tuple(f"{each}/" for each in _SYSTEM_TREES)
 _REMOVABLE_DISKS = "/run/media/"
 """Where many distributions mount them."""
 
-DataKind = Literal["volume", "folder", "anonymous"]
-
-
-class HostData(msgspec.Struct, frozen=True, kw_only=True):
-    """Data that only one host has."""
-
-    kind: DataKind
-    name: str
-    """The name of a volume in Docker, or the path of a folder on the host."""
-    path: str = ""
-    """The mount path of an anonymous volume, by which users know it."""
-    service_ids: tuple[int, ...] = ()
-    """The existing services that use the data or have left it on the host."""
-    container_ids: tuple[int, ...] = ()
-    """Containers that use it and are not gone."""
-
-
-def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
-    """Return the data that would be lost with a host, sorted by kind and name. Scans all containers.
-
-    Data left behind by removed containers is included, except for the anonymous volumes of removed services. Shared
-    folders, folders that are only read, and the data of containers that `may_lose_data` are left out.
-    """
-    shared = shared_folders(state.settings)
-    users: dict[tuple[DataKind, str, str], tuple[set[int], set[int]]] = {}
-    for kind, name, path, service_id, container_id in _uses_on(state, state.hosts[host_id]):
-        if kind == "folder" and is_within(name, shared):
-            continue
-        services, containers = users.setdefault((kind, name, path), (set(), set()))
-        if service_exists(state, service_id):
-            services.add(service_id)
-        if container_id:
-            containers.add(container_id)
-    return tuple(
-        HostData(kind=kind, name=name, path=path, service_ids=tuple(sorted(ids)), container_ids=tuple(sorted(rows)))
-        for (kind, name, path), (ids, rows) in sorted(users.items())
-    )
-
-
-def recorded_uses(host: Host) -> Iterator[tuple[str, int]]:
-    """Yield (volume or folder, service id) for the owner and each sharer of the data that was left on a host."""
-    return ((name, each) for name, owner in host.volumes for each in (owner, *host.volume_sharers.get(name, ())))
-
-
-def _uses_on(state: State, host: Host) -> Iterator[tuple[DataKind, str, str, int, int]]:
-    """Yield kind, name, path, service and container (0: none) of each use of data."""
-    for name, service_id in recorded_uses(host):
-        yield _kind_of(name), name, "", service_id, 0
-    for left in host.anonymous_volumes:
-        if service_exists(state, left.service_id):
-            yield "anonymous", left.name, left.path, left.service_id, 0
-    for row in state.containers.values():
-        if row.host_id == host.id and row.removed is None and (row.launch.data_volumes or row.anonymous_volumes):
-            for name in local_data(row.launch):
-                yield _kind_of(name), name, "", row.service_id or 0, row.id
-            for path, name in anonymous_data(row).items():
-                yield "anonymous", name, path, row.service_id or 0, row.id
-
-
-def _kind_of(name: str) -> DataKind:
-    return "folder" if is_folder(name) else "volume"
-
 
 def is_folder(name: str) -> bool:
     """Whether the source of a mount is a path on the host, and not the name of a volume."""
@@ -130,6 +57,14 @@ def comparable_name(name: str) -> str:
 def is_on_network(launch: LaunchConfig, name: str) -> bool:
     """Whether a named volume has the same data on every host."""
     return launch.volume_options.get(name, _PLAIN).options.get("type") in NETWORK_FILE_SYSTEMS
+
+
+def is_on_host(launch: LaunchConfig, name: str, shared: Collection[str]) -> bool:
+    """Whether a volume or folder is on its host's own disk. `shared` has the folders that all hosts mount."""
+    if is_folder(name):
+        return not is_within(name, shared)
+    driver = launch.volume_options.get(name, _PLAIN).driver or launch.volume_driver or "local"
+    return driver == "local" and not is_on_network(launch, name)
 
 
 def may_lose_data(launch: LaunchConfig) -> bool:
@@ -160,20 +95,17 @@ def sources_of(launch: LaunchConfig) -> dict[str, bool]:
 
     Paths that every host has are left out.
     """
-    return _sources_in(launch.data_volumes)
+    return dict(_sources_in(launch.data_volumes))
 
 
 def writable_sources(launches: Iterable[LaunchConfig]) -> set[str]:
     """Return the volumes and folders, except system paths, to which any container of a unit may write."""
-    return {name for launch in launches for name in written_by(launch.data_volumes)}
+    return {name for launch in launches for name, writes in _sources_in(launch.data_volumes).items() if writes}
 
 
-def written_by(mounts: Iterable[str]) -> Iterator[str]:
-    """Yield the source of each writable mount, except system paths."""
-    return (source for source, writes in read_mounts(mounts) if writes)
-
-
-def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:
+@lru_cache(maxsize=1024)
+def _sources_in(mounts: tuple[str, ...]) -> Mapping[str, bool]:
+    """Cached, because all containers of a service have the same mounts."""
     found: dict[str, bool] = {}
     for name, writes in read_mounts(mounts):
         found[name] = found.get(name, False) or writes
@@ -183,12 +115,6 @@ def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:
 def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
     """Yield (source, is writable) lazily for each mount, except system paths: a container may have hundreds."""
     return ((name, writes) for name, _, writes in mounts_with_targets(mounts))
-
-
-def mount_sources(mounts: Iterable[str]) -> Iterator[str]:
-    """Yield the source of each mount, including system paths. Targets and options are not parsed."""
-    sources = (each.partition(":")[0] for each in mounts if ":" in each)
-    return (_normal(each) if is_folder(each) else each for each in sources)
 
 
 def mounts_with_targets(mounts: Iterable[str], *, with_system: bool = False) -> Iterator[tuple[str, str, bool]]:
@@ -205,55 +131,15 @@ def is_system_path(path: str) -> bool:
     return is_in_tree or path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket"))
 
 
-def local_volumes(launch: LaunchConfig) -> list[str]:
-    """Return the named volumes whose data is on the host's disk and must not be left behind."""
-    if not launch.data_volumes or may_lose_data(launch):
-        return []
-    return [
-        name
-        for name in launch.named_volumes[:MAX_TRACKED_MOUNTS]
-        if (launch.volume_options.get(name, _PLAIN).driver or launch.volume_driver or "local") == "local"
-        if not is_on_network(launch, name) and len(name) <= MAX_NAME
-    ]
-
-
 def local_folders(launch: LaunchConfig) -> Mapping[str, bool]:
-    """Return the bind-mounted folders that tie a container to its host, as path → whether it is writable."""
-    if not launch.data_volumes or may_lose_data(launch):
-        return {}
-    return _folders_in(launch.data_volumes)
-
-
-@lru_cache(maxsize=32)
-def _folders_in(mounts: tuple[str, ...]) -> Mapping[str, bool]:
-    """Cached, because all containers of a service have the same mounts, and each change of one needs them twice."""
-    sources = _sources_in(each for each in mounts if each.startswith("/"))
-    return dict([each for each in sources.items() if len(each[0]) <= MAX_NAME][:MAX_TRACKED_MOUNTS])
-
-
-def local_data(launch: LaunchConfig) -> list[str]:
-    """Return the local volumes of a container, and the folders that it may write to."""
-    return [*local_volumes(launch), *(path for path, writes in local_folders(launch).items() if writes)]
-
-
-def untracked_source(launch: LaunchConfig) -> str | None:
-    """Return a writable volume or folder that `local_data` leaves out for its position or length, or None."""
-    if may_lose_data(launch):
-        return None
-    if len(launch.data_volumes) <= MAX_TRACKED_MOUNTS:
-        return next((name for name in written_by(launch.data_volumes) if len(name) > MAX_NAME), None)
-    tracked = {*launch.named_volumes[:MAX_TRACKED_MOUNTS], *local_folders(launch)}
-    return next((name for name, writes in sources_of(launch).items() if writes and name not in tracked), None)
+    """Return the bind-mounted folders that can tie a container to its host, as path → whether it is writable."""
+    sources = {} if may_lose_data(launch) else sources_of(launch)
+    return {name: writes for name, writes in sources.items() if is_folder(name)}
 
 
 def anonymous_data(row: Container) -> Mapping[str, str]:
     """Return the container's anonymous volumes as mount path → volume name; empty if it `may_lose_data`."""
     return {} if may_lose_data(row.launch) else row.anonymous_volumes
-
-
-def has_local_data(row: Container) -> bool:
-    """Return whether a container has data on its host: in a volume, a folder or an anonymous volume."""
-    return bool(anonymous_data(row) or local_data(row.launch))
 
 
 def folder_keys(path: str, *, writes: bool) -> list[str]:
@@ -282,61 +168,6 @@ def parent_folders(path: str) -> list[str]:
 def service_exists(state: State, service_id: int) -> bool:
     """Whether an id is that of a service which has not been removed."""
     return service_id in state.services and state.services[service_id].removed is None
-
-
-def with_volumes_of(host: Host, service_id: int, names: Collection[str]) -> Host:
-    """Return `host` with the volumes and folders `names` recorded as data that a service has left; 0 is no service."""
-    taken = set(names)
-    others = (each for each in host.volumes if each[0] not in taken)
-    return with_records(host, (*others, *((name, service_id) for name in names)))
-
-
-def without_volumes(host: Host, names: Collection[str]) -> Host:
-    """Return a host that has forgotten these volumes."""
-    gone = set(names)
-    unconfirmed = {name: users for name, users in host.unconfirmed_users.items() if name not in gone}
-    host = msgspec.structs.replace(host, unconfirmed_users=unconfirmed)
-    return with_records(host, tuple(each for each in host.volumes if each[0] not in gone))
-
-
-def with_records(host: Host, volumes: tuple[tuple[str, int], ...]) -> Host:
-    """Return `host` with this list of left-behind volumes, and without the slots and sharers of all others."""
-    slots = {name: host.volume_slots[name] for name, _ in volumes if name in host.volume_slots}
-    sharers = {name: host.volume_sharers[name] for name, _ in volumes if name in host.volume_sharers}
-    return msgspec.structs.replace(host, volumes=volumes, volume_slots=slots, volume_sharers=sharers)
-
-
-def allows_overlap(new: Iterable[LaunchConfig]) -> bool:
-    """Whether labels let a unit with these configs use its volumes together with its predecessor.
-
-    Each container needs the label, since each may have data of its own.
-    """
-    return all(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new)
-
-
-def why_old_stops_first(
-    old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str]
-) -> str | None:
-    """Return why an upgrade must stop the `old` containers before it starts the `new`; None if it need not.
-
-    Two programs that write to the same files can destroy them, on shared storage too. It is enough that both versions
-    have a writable mount, even of different sources, or that `anonymous` is not empty. `anonymous` holds the mount
-    paths of the old containers' anonymous volumes with data. The result is always None if `new` `allows_overlap`.
-    """
-    if allows_overlap(new):
-        return None
-    later = any(writes for launch in new for writes in sources_of(launch).values())
-    both = (name for launch in old for name, writes in sources_of(launch).items() if writes and later)
-    name = next(chain(both, anonymous), None)
-    if name is None:
-        return None
-    remedy = f"the label {START_FIRST_LABEL}=always{', on sidekicks too,' if len(new) > 1 else ''} allows that"
-    return f"each old container stops first, or both would write to {name[:MAX_NAME]}: {remedy}"
-
-
-def anonymous_paths(rows: Iterable[Container]) -> list[str]:
-    """Return where these containers have anonymous volumes with data."""
-    return sorted({path for row in rows for path in row.anonymous_volumes})
 
 
 def overlap(source: str, name: str) -> bool:

@@ -72,15 +72,10 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     GitSource: frozenset({"deployments"}),
     Host: frozenset(
         {
-            "anonymous_volumes",
             "facts",
             "holds",
             "outdated_volumes",
-            "unconfirmed_users",
             "volume_moves",
-            "volume_sharers",
-            "volume_slots",
-            "volumes",
         }
     ),
     PullTask: frozenset({"hosts"}),

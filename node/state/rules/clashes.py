@@ -5,9 +5,10 @@ from collections.abc import Iterable, Sequence
 from node.model import LaunchConfig, RefusedError, ServiceConfig
 from node.state.jobs import may_repeat
 from node.state.resources.ports import HostPorts
-from node.state.resources.volumes import MOVE_LABEL, sources_of
+from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.affinity import RULE_PREFIX, is_global
 from node.state.rules.published import PortSpec, port_text, wanted_ports
+from node.state.rules.single_writer import why_old_stops_first
 from node.state.units import launches_of
 
 
@@ -33,17 +34,19 @@ def check_start_first(name: str, old: Sequence[LaunchConfig], new: Sequence[Laun
 def can_start_first(service: ServiceConfig, other: Sequence[LaunchConfig]) -> bool:
     """Return whether a release may by default run the launch configs `other` beside the present ones of `service`.
 
-    It may not if one of them holds something that its replacement needs too, writes data, or must run only once.
+    It may not if one of them holds something that its replacement needs too, is the only writer of its data, or
+    must run only once.
     """
     launches = (*launches_of(service.launch, service.sidekicks), *other)
-    return not service.retain_ip and not any(map(_is_exclusive, launches))
+    has_one_writer = why_old_stops_first(other, service, ()) is not None
+    return not (service.retain_ip or has_one_writer or any(map(_is_exclusive, launches)))
 
 
 def _is_exclusive(launch: LaunchConfig) -> bool:
     has_rules = any(name.startswith(f"{RULE_PREFIX}container") or "requested_ip" in name for name in launch.labels)
     reserves = launch.memory_reservation or launch.milli_cpu_reservation or launch.devices or launch.device_requests
     holds_ports = launch.ports or launch.network_mode == "host"
-    return bool(has_rules or reserves or holds_ports or any(sources_of(launch).values()) or not may_repeat(launch))
+    return bool(has_rules or reserves or holds_ports or not may_repeat(launch))
 
 
 def _why_pinned(launches: Sequence[LaunchConfig]) -> str | None:

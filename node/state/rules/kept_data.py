@@ -1,4 +1,4 @@
-"""Checks that keep a service from being detached from its volumes by an upgrade or by a rename of its stack.
+"""Rule 5 for volumes: an upgrade takes data away from a service only with consent. Pure.
 
 Docker does not catch this mistake: it creates an empty volume or folder for any name that it does not know.
 """
@@ -7,23 +7,14 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from node.lists import abbreviate
-from node.model import Container, LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack, State
+from node.model import LaunchConfig, Service, ServiceConfig, Sidekick, State, Volume
 from node.model.casing import lowercase
 from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import (
-    MAX_NAME,
-    START_FIRST_LABEL,
-    allows_overlap,
-    anonymous_paths,
-    folder_keys,
-    may_lose_data,
-    mounts_with_targets,
-    overlapping_keys,
-    writable_sources,
-)
-from node.state.units import launches_of
+from node.state.resources.volume_needs import VolumeUnit
+from node.state.resources.volumes import MAX_NAME, may_lose_data, mounts_with_targets
+from node.state.rules.affinity import is_global
+from node.state.rules.databases import is_known_server, mounted_data_directory, untracked_data_directory
 
 MAX_NAMED = 5
 """Maximum number of volumes that a message lists."""
@@ -34,68 +25,56 @@ def abandoned_data(
     launch: LaunchConfig,
     sidekicks: Sequence[Sidekick],
     anonymous: Collection[str],
-) -> str:
-    """List, in one line, the writable volumes that a service would lose in an upgrade; empty if there are none.
+    unwritten: Collection[str] = (),
+) -> list[str]:
+    """List the data that any container of a service would lose in an upgrade to these configs.
 
-    A volume that moves to another path counts too, since the program still reads the old path; it is listed as
-    `source:path`. `anonymous` holds the paths of the service's anonymous volumes with data. Containers with
-    `corral.move=always` are exempt. A volume also counts if only one of its writers loses it.
+    A volume that moves to another path counts too, since the program may still read the old one; it is listed as
+    `source:path`. `anonymous` holds the paths of the service's anonymous volumes with data, which are listed as
+    `VOLUME path`. `unwritten` has the volumes and folders to which no container has written.
     """
     new = {lowercase(each.name): each.launch for each in sidekicks}
-    pairs = [
-        (old.launch, launch),
-        *((each.launch, new.get(lowercase(each.name), each.launch)) for each in old.sidekicks),
-    ]
-    mounted = {(name, path) for _, after in pairs for name, path, _ in mounts_with_targets(after.data_volumes)}
-    sources = {name for name, _ in mounted}
-    found = list[str]()
+    upgraded = [replace(each, launch=new.get(lowercase(each.name), each.launch)) for each in old.sidekicks]
+    units = unit_by_name(old.launch, old.sidekicks), unit_by_name(launch, upgraded)
+    pairs = zip(effective_launches(old.launch, old.sidekicks), effective_launches(launch, upgraded), strict=True)
+    changes_slots, found = is_global(old.launch.labels) != is_global(launch.labels), list[str]()
     for before, after in pairs:
-        if not may_lose_data(before) and not may_lose_data(after):
-            found += (
-                f"{name}:{path}" if name in sources else name
-                for name, path, writes in mounts_with_targets(before.data_volumes)
-                if writes and (name, path) not in mounted
-            )
-            found += (
-                f"VOLUME {each}"
-                for each in anonymous
-                if inherits_volume(before, each) and not inherits_volume(after, each)
-            )
-    if old.sidekicks:
-        upgraded = [replace(each, launch=new.get(lowercase(each.name), each.launch)) for each in old.sidekicks]
-        listed = {each.partition(":")[0] for each in found}
-        found += (each for each in _detached_data(old, launch, upgraded, anonymous) if each not in listed)
-    names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
-    return abbreviate(names, MAX_NAMED)
+        if may_lose_data(before) or may_lose_data(after):
+            continue
+        # A server such as Redis may write its first file when it stops.
+        found += _lost_mounts(before, after, () if is_known_server(before) else unwritten)
+        was, now = (_keepers(*each) for each in zip((before, after), units, strict=True))
+        kept = () if changes_slots or was != now else [path for path in anonymous if inherits_volume(after, path)]
+        found += (f"VOLUME {path}" for path in anonymous if inherits_volume(before, path) and path not in kept)
+    return [name[:MAX_NAME] for name in dict.fromkeys(found)]
 
 
-def unmounted_data(
-    state: State, old: Service, rows: Iterable[Container], launch: LaunchConfig, sidekicks: Sequence[Sidekick]
-) -> list[str]:
-    """Return the refusal for the `abandoned_data` of a service with the containers `rows`, as a list of at most one."""
-    hosts = (host for host in state.hosts.values() if host.removed is None)
-    paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == old.id}
-    lost = abandoned_data(old, launch, sidekicks, sorted(paths.union(anonymous_paths(rows))))
-    return [f"{old.name} would start without its data in {lost}: keep that mount, or confirm this"] if lost else []
+def _lost_mounts(before: LaunchConfig, after: LaunchConfig, unwritten: Collection[str]) -> Iterator[str]:
+    mounted = {(name, path) for name, path, _ in mounts_with_targets(after.data_volumes)}
+    for name, path, writes in mounts_with_targets(before.data_volumes):
+        if writes and (name, path) not in mounted and name not in unwritten:
+            yield f"{name}:{path}" if name in dict(mounted) else name
+    was, now = untracked_data_directory(before), mounted_data_directory(after)
+    if was is not None and (now is None or now.on_host != was.on_host):
+        yield was.on_host
 
 
-def _detached_data(
-    old: ServiceConfig, launch: LaunchConfig, sidekicks: Sequence[Sidekick], anonymous: Collection[str]
-) -> Iterator[str]:
-    """Yield the volumes that any one container loses, including those that it has through `volumes_from`.
+def unwritten_sources(state: State, service: Service, volumes: Iterable[Volume]) -> set[str]:
+    """Return the names to which no container of a service has written. `volumes` are its own, and its containers'.
 
-    `sidekicks` has all sidekicks, in their old order. Any change of a container's providers may replace its anonymous
-    volumes, so these all count then.
+    A host that is down may have written since it last said that a volume is empty.
     """
-    unit = unit_by_name(launch, sidekicks)
-    pairs = zip(effective_launches(old.launch, old.sidekicks), effective_launches(launch, sidekicks), strict=True)
-    for before, after in pairs:
-        if not may_lose_data(before) and not may_lose_data(after):
-            kept = {(name, path) for name, path, _ in mounts_with_targets(after.data_volumes)}
-            mounts = mounts_with_targets(before.data_volumes)
-            yield from (name for name, path, writes in mounts if writes and (name, path) not in kept)
-            if provider_names(before, unit) != provider_names(after, unit):
-                yield from (f"VOLUME {each}" for each in anonymous)
+    written = {
+        row.name for row in volumes if row.content != "none" or (row.host_id and not state.hosts[row.host_id].up)
+    }
+    needs = VolumeUnit.of(state, service).needs
+    # Hosts do not look into shared storage.
+    return {need.name for need in needs if need.is_on_host or not service.create_index} - written
+
+
+def _keepers(launch: LaunchConfig, unit: dict[str, LaunchConfig]) -> list[str]:
+    """Return the providers of a container's `volumes_from` that pass their anonymous volumes on."""
+    return [name for name in provider_names(launch, unit) if not may_lose_data(unit[name])]
 
 
 def without_relative_paths[ServiceT: ServiceConfig](
@@ -110,44 +89,3 @@ def without_relative_paths[ServiceT: ServiceConfig](
 
     sidekicks = tuple(replace(each, launch=strip(each.launch)) for each in service.sidekicks)
     return replace(service, launch=strip(service.launch), sidekicks=sidekicks)
-
-
-def check_successor(old: Service, new: Service) -> None:
-    """Raise RefusedError if the service `old` and its replacement `new` write to the same volume or folder.
-
-    The two would run side by side for a while. The label `corral.start_first=always` on `new` allows that.
-    """
-    if not allows_overlap(launches_of(new.launch, new.sidekicks)) and (both := _written_by(old) & _written_by(new)):
-        who = f"{new.name} and its sidekicks" if new.sidekicks else new.name
-        message = (
-            f"{old.name} and {new.name} would both write to {min(both)[:MAX_NAME]}: upgrade {old.name} itself, which"
-            f" stops it first, or give {who} the label {START_FIRST_LABEL}=always"
-        )
-        raise RefusedError("InvalidOption", message, "toServiceId")
-
-
-def write_same_data(one: Service, other: Service) -> bool:
-    """Return whether two services write to the same volume, or to folders that overlap."""
-    theirs = {key for name in _written_by(other) for key in folder_keys(name, writes=True)}
-    return any(key in theirs for name in _written_by(one) for key in overlapping_keys(name, writes=True))
-
-
-def _written_by(service: Service) -> set[str]:
-    return writable_sources(launches_of(service.launch, service.sidekicks))
-
-
-def check_rename(stack: Stack, name: str, services: Iterable[Service]) -> None:
-    """Raise RefusedError if renaming `stack` to `name` would detach its `services` from a volume.
-
-    Compose prefixes volume names with the stack's name, so the next deployment would create empty volumes.
-    """
-    launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
-    prefix = f"{lowercase(stack.name)}_"
-    volume = next((each for launch in launches for each in launch.named_volumes if each.startswith(prefix)), None)
-    if volume is not None and lowercase(name) != lowercase(stack.name):
-        volume = volume[:MAX_NAME]
-        message = (
-            f"the volume {volume} is named after stack {stack.name}, so its files would get an empty one: keep the"
-            f" name, or remove the stack and make a new one whose files declare the volume with `name: {volume}`"
-        )
-        raise RefusedError("InvalidOption", message, "name")

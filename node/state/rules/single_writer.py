@@ -1,30 +1,32 @@
-"""The single-writer rule: a service that writes to a volume gets a second container only if it asks for that.
+"""Rule 4 for volumes: a service has one writer, unless it says that its program can share the files. Pure.
 
-Two database servers on one data directory both report success, and overwrite each other's changes. Their lock files do
-not help, because each server is process 1 of its own container.
+A database server never shares its data directory: two of them both report success, and overwrite each other's changes.
+Their lock files do not help, because each is process 1 of its own container. Hosts enforce that between services too
+(node.plan.host.twins).
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from msgspec.structs import replace
-
-from node.model import Container, Host, LaunchConfig, RefusedError, Service, ServiceConfig, State
+from node.model import Container, LaunchConfig, RefusedError, Service, ServiceConfig
 from node.model.casing import lowercase
 from node.state.resources.inherited_mounts import effective_launches
-from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, path_of
+from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL
+from node.state.resources.slot_volumes import anonymous_paths, may_leave_data
 from node.state.resources.volumes import (
     DATA_ROOTS,
     MAX_NAME,
+    folder_keys,
     is_folder,
-    is_on_network,
+    is_on_host,
     is_system_path,
-    is_within,
-    local_data,
     may_lose_data,
     mounts_with_targets,
+    overlapping_keys,
     sources_of,
+    writable_sources,
 )
 from node.state.rules.affinity import RULE_PREFIX, is_global, split_rule
+from node.state.rules.databases import data_source, database_kind, is_known_server
 from node.state.units import launches_of
 
 VOLUMES_LABEL = "corral.volumes"
@@ -33,10 +35,8 @@ PER_HOST = "per-host"
 """Each container runs on a host of its own, and so has its own data."""
 SHARED = "shared"
 """The containers may write to the same data at the same time."""
-_ADVICE = (
-    f"if the program supports that, upgrade the service with the label {VOLUMES_LABEL}={SHARED}, on sidekicks too;"
-    f" with {VOLUMES_LABEL}={PER_HOST} each container gets its own host, and its own data if that is local"
-)
+
+_SHARING = f"if the program can share its files, give it `deploy.replicas` or the label {VOLUMES_LABEL}={SHARED}"
 
 
 def declares_per_host(launches: Sequence[LaunchConfig]) -> bool:
@@ -54,7 +54,7 @@ def has_data_per_host(launches: Sequence[LaunchConfig], path: str) -> bool:
     if declared := {each.labels.get(VOLUMES_LABEL) for each in launches} & {PER_HOST, SHARED}:
         return PER_HOST in declared
     rules = [rule for each in launches if (rule := each.labels.get(f"{RULE_PREFIX}container_label_ne"))]
-    if not rules or not any(writes for each in launches for writes in sources_of(each).values()):
+    if not rules or not writable_sources(launches):
         return False
     path = lowercase(path)
     own = {lowercase(f"{name}={value}") for each in launches for name, value in each.labels.items()}
@@ -82,109 +82,94 @@ def accepts_writers(launch: LaunchConfig) -> bool:
 def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
     if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
-        return ()
+        return _server_data(launch)
     return written_sources(launch)
 
 
-def with_slot_of(state: State, host: Host, row: Container) -> Host:
-    """Return `host` with the container `row` recorded as the replica that owns its volumes and folders there.
-
-    Only a writer whose service has data per host counts, so a backup job with the same volume changes nothing.
-    """
-    service = state.services.get(row.service_id or 0)
-    if service is None or row.number is None or is_global(service.launch.labels):
-        return host
-    if not has_data_per_host(launches_of(service.launch, service.sidekicks), path_of(state, service.id)):
-        return host
-    writes = sources_of(row.launch)
-    slots = {name: row.number for name in local_data(row.launch) if writes.get(name)}
-    return replace(host, volume_slots=host.volume_slots | slots)
+def _server_data(launch: LaunchConfig) -> tuple[str, ...]:
+    """Return the volume or folder with the data directory of a recognised database server, if the container is one."""
+    kind = database_kind(launch.image) if launch.data_volumes and is_known_server(launch) else None
+    return tuple(filter(None, [kind and data_source(kind, launch)]))
 
 
-def contested_volume(service: ServiceConfig, shared: Collection[str] = (), *, stack: str) -> str | None:
-    """Return a volume or folder to which several containers of `service` would write, or None if there is none.
-
-    The label `corral.volumes=shared` exempts only the launch config that has it: a backup sidekick does not speak for
-    its database, even if it provides the volume. `shared` lists the folders that have the same files on all hosts.
-    `stack` is the stack's name.
-    """
-    return next((name for _, name in _contested_volumes(service, shared, stack)), None) if service.scale > 1 else None
+def _unshared(launch: LaunchConfig, declared: Collection[str]) -> Iterator[str]:
+    """Yield what only one container may write to. The label of one container does not speak for its sidekicks."""
+    yield from _server_data(launch)
+    if launch.labels.get(VOLUMES_LABEL) != SHARED:
+        shared = {*declared, *launch.shared_volumes}
+        yield from (name for name in written_sources(launch) if name not in shared)
 
 
-def _contested_volumes(
-    service: ServiceConfig, shared: Collection[str], stack: str
-) -> Iterator[tuple[tuple[int, str], str]]:
-    """Yield ((position in the unit, mount path), volume) for each mount to which all replicas would write."""
-    launches = launches_of(service.launch, service.sidekicks)
-    if is_global(service.launch.labels):
-        return
+def _replicas_share(service: ServiceConfig, shared_folders: Collection[str], stack: str) -> Iterator[tuple[str, bool]]:
+    """Yield each volume that the replicas of a service must not share but would, and whether it is a database's."""
+    launches = effective_launches(service.launch, service.sidekicks)
     is_pinned = any(each.requested_host_id is not None for each in launches)
     spreads = not is_pinned and has_data_per_host(launches, f"{stack}/{service.name}")
-    local = (*(name for each in launches for name in local_data(each)), *DATA_ROOTS) if spreads else ()
-    per_host = {name for name in local if not is_within(name, shared)}
-    for position, launch in enumerate(effective_launches(service.launch, service.sidekicks)):
-        exempt = {name for name in per_host if not is_on_network(launch, name)} | launch.shared_volumes
-        if contested := () if accepts_writers(launch) else set(written_sources(launch)) - exempt:
-            mounts = mounts_with_targets(launch.data_volumes, with_system=True)
-            yield from (
-                ((position, at), name[:MAX_NAME]) for name, at, writes in mounts if writes and name in contested
-            )
+    for launch in () if is_global(service.launch.labels) else launches:
+        for name in () if may_lose_data(launch) else _unshared(launch, service.shared_volumes):
+            if not (spreads and is_on_host(launch, name, shared_folders)):
+                yield name, name in _server_data(launch)
 
 
-def shared_volume_warning(service: ServiceConfig, stack: str) -> str | None:
-    """Return the warning for a service that is created with several writers, or None if it has at most one."""
-    name = contested_volume(service, stack=stack)
-    return name and f"{service.scale} containers write to {name}, which corrupts a database: {_ADVICE}"
+def check_writers(
+    service: ServiceConfig, shared_folders: Collection[str], *, stack: str, field: str = "scale", is_new: bool = False
+) -> tuple[str, ...]:
+    """Return the `shared_volumes` that a service needs. Only one that `is_new` may add to those that it declares.
 
-
-def check_single_writer(
-    service: Service, scale: int, shared: Collection[str], field: str = "scale", *, stack: str
-) -> None:
-    """Raise RefusedError if scaling `service` to `scale` would make several containers write to one volume.
-
-    During an upgrade, the previous launch config is checked too, because a rollback would restore it.
-
-    The check is skipped for a service whose scale is already above 1, or was before its replacement by another service
-    began. It is also skipped for a service that has had several writers before.
-
-    `shared` lists the folders that have the same files on all hosts. `field` is the API field that the error names.
+    Raises RefusedError if it would have to, or if its replicas would be database servers on one directory.
     """
-    earlier_scale = 0 if service.succession is None else service.succession.previous_scale
-    if max(service.scale, earlier_scale) > 1 or service.had_several_writers:
-        return
-    danger = f"{scale} containers of {service.name} would write to"
-    if name := contested_volume(replace(service, scale=scale), shared, stack=stack):
-        raise RefusedError("InvalidOption", f"{danger} {name}, which corrupts a database: {_ADVICE}", field)
-    if service.upgrade is None:
-        return
-    current = {each.name: each.launch for each in service.sidekicks}
-    sidekicks = tuple(
-        replace(each, launch=_with_shared_label(each.launch, current.get(each.name, each.launch)))
-        for each in service.upgrade.previous_sidekicks
-    )
-    launch = _with_shared_label(service.upgrade.previous, service.launch)
-    if name := contested_volume(replace(service, scale=scale, launch=launch, sidekicks=sidekicks), shared, stack=stack):
-        raise RefusedError("Conflict", f"{danger} {name} after a rollback: finish the upgrade, then scale", field)
+    contested = dict(sorted(_replicas_share(service, shared_folders, stack))) if service.scale > 1 else {}
+    danger = f"{service.scale} containers of {service.name} would write to"
+    if name := next(filter(contested.get, contested), None):
+        advice = f"with the label {VOLUMES_LABEL}={PER_HOST} each server gets its own host and its own data"
+        raise RefusedError("InvalidOption", f"{danger} {name[:MAX_NAME]}, which corrupts a database: {advice}", field)
+    if contested and not is_new:
+        message = f"{danger} {min(contested)[:MAX_NAME]}, which has had one writer so far: {_SHARING}"
+        raise RefusedError("InvalidOption", message, field)
+    return tuple(sorted({*service.shared_volumes, *contested}))
 
 
-def _with_shared_label(previous: LaunchConfig, current: LaunchConfig) -> LaunchConfig:
-    """Return a container's previous config, labelled SHARED if its current one is: that label describes the program."""
-    if current.labels.get(VOLUMES_LABEL) != SHARED:
-        return previous
-    return replace(previous, labels=previous.labels | {VOLUMES_LABEL: SHARED})
+def why_old_stops_first(old: Iterable[LaunchConfig], new: ServiceConfig, anonymous: Iterable[str]) -> str | None:
+    """Return why an upgrade must stop the `old` containers before it starts those of `new`; None if it need not.
 
-
-def newly_contested_volume(before: Service, after: Service, shared: Collection[str], *, stack: str) -> str | None:
-    """Return a volume that an upgrade makes contested for one of the containers, at any scale above 1.
-
-    That happens if the upgrade adds a mount, or drops the label that gave each container its own data.
+    Two sources may be the same files, so it is enough that both versions write to something that is not shared.
+    `anonymous` holds the mount paths of the old containers' anonymous volumes with data.
     """
-    accepted = {mount for mount, _ in _contested_volumes(before, shared, stack)}
-    return next((name for mount, name in _contested_volumes(after, shared, stack) if mount not in accepted), None)
+    launches = effective_launches(new.launch, new.sidekicks)
+    if server := next((name for each in launches for name in _server_data(each)), None):
+        return f"the old container stops first, as two database servers would corrupt {server[:MAX_NAME]}"
+    unshared = (name for each in launches for name in _unshared(each, new.shared_volumes) if name in sources_of(each))
+    name = next(unshared, None) if writable_sources(old) else None
+    if name := name or (None if _shares_everything(launches) else next(iter(anonymous), None)):
+        advice = f"if the program can share its files, give it the label {VOLUMES_LABEL}={SHARED}"
+        return f"each old container stops first, or both would write to {name[:MAX_NAME]}: {advice}"
+    return None
 
 
-def check_upgraded_writers(before: Service, after: Service, shared: Collection[str], *, stack: str) -> None:
-    """Raise RefusedError if an upgrade would give a volume several writers; see `newly_contested_volume`."""
-    if after.scale > 1 and (name := newly_contested_volume(before, after, shared, stack=stack)):
-        danger = f"{after.scale} containers of {after.name} would write to {name}, which corrupts a database"
-        raise RefusedError("InvalidOption", f"{danger}: scale it to 1 first, or {_ADVICE}", "launchConfig")
+def _shares_everything(launches: Iterable[LaunchConfig]) -> bool:
+    return all(each.labels.get(VOLUMES_LABEL) == SHARED and not is_known_server(each) for each in launches)
+
+
+def may_overlap(old: Collection[Container], new: ServiceConfig) -> bool:
+    """Whether an upgrade may run the containers of `new` beside a service's `old` ones."""
+    anonymous = anonymous_paths(old) or (["?"] if may_leave_data(old, new.launch, new.sidekicks) else [])
+    return why_old_stops_first([row.launch for row in old], new, anonymous) is None
+
+
+def write_same_data(one: Service, other: Service) -> bool:
+    """Return whether two services write to the same volume, or to folders that overlap."""
+    mine, theirs = (writable_sources(launches_of(each.launch, each.sidekicks)) for each in (one, other))
+    keys = {key for name in theirs for key in folder_keys(name, writes=True)}
+    return any(key in keys for name in mine for key in overlapping_keys(name, writes=True))
+
+
+def check_successor(old: Service, new: Service) -> None:
+    """Raise RefusedError if `new`, which replaces `old` and runs beside it for a while, must not share its volumes."""
+    theirs = writable_sources(launches_of(old.launch, old.sidekicks))
+    launches = effective_launches(new.launch, new.sidekicks)
+    if both := theirs.intersection(name for each in launches for name in _unshared(each, new.shared_volumes)):
+        message = (
+            f"{old.name} and {new.name} would both write to {min(both)[:MAX_NAME]}: upgrade {old.name} itself, which"
+            f" stops it first; {_SHARING}"
+        )
+        raise RefusedError("InvalidOption", message, "toServiceId")

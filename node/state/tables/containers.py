@@ -8,7 +8,6 @@ sidekicks, the helper containers that run beside it.
 """
 
 from collections.abc import Collection, Iterable
-from functools import partial
 from typing import Literal
 
 import msgspec
@@ -43,22 +42,16 @@ from node.state.jobs import kind_of_stop, launch_of_run, should_auto_remove
 from node.state.resources.addresses import container_subnet, next_address
 from node.state.resources.ports import LAST_PORT
 from node.state.resources.reservations import capacity_of, reserved_by, reserved_on
-from node.state.resources.slot_volumes import (
-    inherit_slot_volumes,
-    left_volumes,
-    limit_anonymous_volumes,
-    may_leave_data,
-    slot_number,
-    with_slot_volumes,
-)
-from node.state.resources.volume_copies import record_copies
-from node.state.resources.volumes import (
-    allows_overlap,
-    local_data,
-    service_exists,
-    why_old_stops_first,
+from node.state.resources.slot_volumes import limit_anonymous_volumes, may_leave_data
+from node.state.resources.volume_needs import VolumeUnit
+from node.state.resources.volume_users import (
+    attach_volumes,
+    detach_volumes,
+    inherit_anonymous_volumes,
+    with_anonymous_rows,
 )
 from node.state.rules.affinity import is_global
+from node.state.rules.binding import VolumeBinder
 from node.state.rules.configs import (
     MAX_SCALE,
     check_container_name,
@@ -67,7 +60,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
-from node.state.rules.single_writer import with_slot_of
+from node.state.rules.single_writer import may_overlap, why_old_stops_first
 from node.state.service_states import STATE_TRAITS
 from node.state.sidekick_upgrades import attach_sidekicks, may_keep_primary
 from node.state.tables.drains import may_share_slot, with_effective_desired
@@ -78,7 +71,7 @@ from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
 from node.state.txn import Txn
-from node.state.units import check_standalone, launches_of, resolve_sidekick_name
+from node.state.units import check_standalone, resolve_sidekick_name
 
 SHORT_RUN_MS = 600_000
 """An exit with code 0 counts in `Container.completions` only if the container ran for less than this.
@@ -143,6 +136,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     stack = txn.table(Stack)[service.stack_id]
     name = service_container_name(stack, service, command.number)
     _check_unused(txn, command.uuid)
+    _check_volumes(txn, service, command.placement.host_id, command.number, predecessors)
     if predecessors:
         donors = address_donors(service, predecessors) if command.replaces is None else ()
         with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(donors):
@@ -179,9 +173,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     _add_sidekicks(txn, command, row, predecessors, {"": row})
     for old in sorted(predecessors, key=lambda each: each.id):
         _hold_successor(txn, service, old, row)
-    if predecessors or txn.table(Host)[command.placement.host_id].anonymous_volumes:
-        for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
-            _inherit_anonymous_volumes(txn, part, slot_number(service.launch, part.number), predecessors)
+    _give_volumes(txn, txn.allocations.unit_of(txn.table(Container)[row.id]), predecessors)
     return Done("container", row.id)
 
 
@@ -193,8 +185,7 @@ def _renew_sidekicks(txn: Txn, command: AddContainer, template: Container, unit:
     kept = {row.sidekick: row for row in unit if row.sidekick not in service.upgrade.only_sidekicks}
     _add_sidekicks(txn, command, template, unit, kept)
     added = sorted(txn.allocations.sidekicks[template.deployment_unit])
-    for each in added:
-        _inherit_anonymous_volumes(txn, txn.table(Container)[each], slot_number(service.launch, command.number), unit)
+    _give_volumes(txn, map(txn.table(Container).__getitem__, added), unit)
     attach_sidekicks(txn, txn.table(Container)[added[0]])
     return Done("container", added[0])
 
@@ -207,18 +198,29 @@ def _hold_successor(txn: Txn, service: Service, old: Container, new: Container) 
         return
     # On one host both have the same volume, and the agent keeps them apart unless the upgrade starts first.
     starts_first = service.upgrade is not None and service.upgrade.start_first
-    is_unsafe = starts_first and not allows_overlap(launches_of(new.launch, service.sidekicks))
+    is_unsafe = starts_first and not may_overlap([old], service)
     is_successor = new.replaces in (None, *(part.id for part in txn.allocations.unit_of(old)))
     if is_successor and (is_unsafe or old.host_id != new.host_id):
         for part in sorted(txn.allocations.unit_of(new), key=lambda each: each.id):
             txn.put(msgspec.structs.replace(part, waits_for=old.id))
 
 
-def _inherit_anonymous_volumes(txn: Txn, row: Container, number: int, predecessors: Iterable[Container]) -> None:
-    host, row = inherit_slot_volumes(txn.table(Host)[row.host_id or 0], row, number, predecessors)
-    if row.anonymous_volumes:
-        txn.put(host)
-        txn.put(row)
+def _check_volumes(
+    txn: Txn, owner: Service | Container, host_id: int, number: int | None, predecessors: Iterable[Container] = ()
+) -> None:
+    """Refuse a host that the volumes rule out. A user may have bound or moved one since the plan was made."""
+    binder = VolumeBinder(VolumeUnit.of(txn.view(), owner), txn.volumes, txn.allocations)
+    replaced_on = host_id if any(row.host_id == host_id for row in predecessors) else None
+    for each in binder.restrictions(number, replaced_on):
+        if not each.allows(host_id):
+            raise RefusedError("Conflict", each.reason if each.is_wait else f"that host is {each.reason}", "hostId")
+
+
+def _give_volumes(txn: Txn, added: Iterable[Container], predecessors: Collection[Container]) -> None:
+    rows = sorted(added, key=lambda each: each.id)
+    attach_volumes(txn, txn.table(Service)[rows[0].service_id or 0], rows)
+    for row in rows:
+        inherit_anonymous_volumes(txn, txn.table(Container)[row.id], predecessors)
 
 
 def address_donors(service: Service, predecessors: Iterable[Container]) -> tuple[Container, ...]:
@@ -319,6 +321,7 @@ def place_container(txn: Txn, command: PlaceContainer) -> Done:
         txn.put(msgspec.structs.replace(row, message=command.why))
         return Done("container", row.id)
     _check_placement(txn, command.placement, row.launch, row.environment_id)
+    _check_volumes(txn, row, command.placement.host_id, None)
     txn.put(
         msgspec.structs.replace(
             row,
@@ -328,6 +331,7 @@ def place_container(txn: Txn, command: PlaceContainer) -> Done:
             message=None,
         )
     )
+    attach_volumes(txn, row, [txn.table(Container)[row.id]])
     return Done("container", row.id)
 
 
@@ -425,7 +429,8 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
             txn.put(msgspec.structs.replace(txn.table(Container)[each.id], waits_for=None))
         if command.kills:
             txn.put(msgspec.structs.replace(txn.table(Container)[each.id], killed_start=each.seen.started))
-        _remember_volumes(txn, txn.table(Container)[each.id])
+        if txn.table(Container)[each.id].removed is not None:
+            detach_volumes(txn, each)
     return Done("container", row.id)
 
 
@@ -504,6 +509,8 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         row = msgspec.structs.replace(
             row, anonymous_volumes=limit_anonymous_volumes(row.anonymous_volumes | seen.anonymous_volumes)
         )
+        if row.anonymous_volumes:
+            row = with_anonymous_rows(txn, row)
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
         row = _with_planned_restart(row, seen)
@@ -516,8 +523,6 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         _clear_never_ran(txn, observed)
         if row.anonymous_volumes:
             _disable_start_first(txn, row)
-        if row.seen.starts or seen.starts or row.anonymous_volumes:
-            _remember_volumes(txn, observed)
         if seen.has_unwritten_volumes and not row.seen.has_unwritten_volumes:
             _hold_early_successors(txn, observed)
         _note_end(txn, observed)
@@ -547,6 +552,7 @@ def _clear_never_ran(txn: Txn, row: Container) -> None:
 def _note_end(txn: Txn, row: Container) -> None:
     if row.removed is not None:
         _retain_address(txn, row)
+        detach_volumes(txn, row)
     elif should_auto_remove(row):
         set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
 
@@ -587,24 +593,8 @@ def _disable_start_first(txn: Txn, row: Container) -> None:
     service = txn.table(Service).get(row.service_id or 0)
     if service is None or service.upgrade is None or not service.upgrade.start_first:
         return
-    launches = launches_of(service.launch, service.sidekicks)
-    if why_old_stops_first((), launches, row.anonymous_volumes):
+    if why_old_stops_first((), service, row.anonymous_volumes):
         txn.put(msgspec.structs.replace(service, upgrade=msgspec.structs.replace(service.upgrade, start_first=False)))
-
-
-def _remember_volumes(txn: Txn, row: Container) -> None:
-    """Record on its host the volumes that a removed container leaves behind."""
-    if row.removed is None or row.host_id is None:
-        return
-    if names := local_data(row.launch):
-        host = txn.table(Host)[row.host_id]
-        txn.put(with_slot_of(txn.view(), record_copies(txn.view(), host, row, names), row))
-    service = txn.table(Service).get(row.service_id or 0)
-    if row.anonymous_volumes and service is not None and service.state != "removing":
-        others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
-        left = left_volumes(row, slot_number(service.launch, row.number), others)
-        exists = partial(service_exists, txn.view())
-        txn.put(with_slot_volumes(txn.table(Host)[row.host_id], left, exists))
 
 
 def _retain_address(txn: Txn, row: Container) -> None:

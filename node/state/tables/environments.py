@@ -31,6 +31,7 @@ from node.model import (
     Service,
     Stack,
     State,
+    Volume,
     VolumeTask,
     control_plane_of,
 )
@@ -239,6 +240,8 @@ def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
         txn.drop(GitSource, source.id)
     remove_members(txn, row.id)
     remove_secrets(txn, row.id)
+    for volume in [each for each in txn.table(Volume).values() if each.environment_id == row.id]:
+        txn.drop(Volume, volume.id)
     for task in [each for each in txn.table(VolumeTask).values() if each.environment_id == row.id]:
         txn.drop(VolumeTask, task.id)
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))

@@ -10,11 +10,9 @@ import msgspec
 from node.commands import (
     AdmitHost,
     ClaimHost,
-    ForgetVolume,
     MarkHostDown,
     MarkHostUp,
     NoteOnsets,
-    RecordVolumeHomes,
     RemoveHost,
     RemoveMachine,
     ReportAlarms,
@@ -31,18 +29,15 @@ from node.model import (
     Host,
     JoinToken,
     RefusedError,
+    Volume,
 )
 from node.model.casing import lowercase
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
-from node.state.host_removal import check_safe_to_remove
+from node.state.host_removal import check_safe_to_remove, data_on_host
 from node.state.jobs import outlives_host, runs_once, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
-from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volume_copies import GLOBAL_SLOT
-from node.state.resources.volume_limits import check_room
-from node.state.resources.volumes import MAX_NAME, data_on_host, with_records, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import machine_of_host, remove_machine
@@ -107,11 +102,6 @@ def _readmitted(row: Host, old: Host, at: int) -> Host:
     return msgspec.structs.replace(
         row,
         returned_at=old.returned_at if old.up else at,
-        volumes=old.volumes,
-        anonymous_volumes=old.anonymous_volumes,
-        volume_slots=old.volume_slots,
-        volume_sharers=old.volume_sharers,
-        unconfirmed_users=old.unconfirmed_users,
         volume_moves=old.volume_moves,
         holds=old.holds,
         outdated_volumes=old.outdated_volumes,
@@ -122,7 +112,7 @@ def _readmitted(row: Host, old: Host, at: int) -> Host:
 def admit_host(txn: Txn, command: AdmitHost) -> Done:
     """Add a joining host, allocate its overlay subnet and count the use of its join token.
 
-    A node that is already a member keeps its host id, its subnet and the records about its volumes.
+    A node that is already a member keeps its host id, its subnet and the records of its moves.
     """
     live_environment(txn, command.environment_id)
     check_ca_step(txn, command.ca_step)
@@ -341,6 +331,8 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
         message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
         txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
     remove_system_services(txn, row.id)
+    for volume in [each for each in txn.table(Volume).values() if each.host_id == row.id]:
+        txn.drop(Volume, volume.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
     _refund_token_use(txn, row)
@@ -349,44 +341,6 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
     request_key_rotation(txn, "removal")
     drop_lost_keys(txn)
-    return Done("host", row.id)
-
-
-def volumes_with_home(txn: Txn, environment_id: int, names: set[str]) -> set[str]:
-    """Return those of the volumes or folders `names` that a container of the environment has, or has left on a host."""
-    hosts = (row for row in txn.table(Host).values() if row.environment_id == environment_id and row.removed is None)
-    left = {name for row in hosts for name, _ in row.volumes if name in names}
-    return left | {name for name in names if txn.allocations.volumes.get((environment_id, name))}
-
-
-@handles(RecordVolumeHomes)
-def record_volume_homes(txn: Txn, command: RecordVolumeHomes) -> Done:
-    """Record in `Host.volumes` that these hosts have a volume or folder that was created outside the cluster.
-
-    Does nothing if the cluster already knows where the volume is. Outdated and incomplete copies are skipped.
-    """
-    name, rows = command.name, [live_host(txn, each) for each in dict.fromkeys(command.host_ids)]
-    if not 0 < len(name) <= MAX_NAME or len({row.environment_id for row in rows}) != 1:
-        raise RefusedError("InvalidOption", "expected a volume or folder, and hosts of one environment")
-    has_home = volumes_with_home(txn, rows[0].environment_id, {name})
-    for row in rows:
-        if not has_home and not blocking_claim(row, [name], "container"):
-            check_room(txn.view(), txn.allocations, row, [name])
-            slots = row.volume_slots | ({name: GLOBAL_SLOT} if command.for_global_service else {})
-            home = msgspec.structs.replace(row, volume_slots=slots)
-            txn.put(with_records(home, (*row.volumes, (name, 0))))
-    return Done("host", rows[0].id)
-
-
-@handles(ForgetVolume)
-def forget_volume(txn: Txn, command: ForgetVolume) -> Done:
-    """Delete a volume from a host's lists of volumes that removed containers or a volume move have left behind.
-
-    Only the cluster's record changes; the data on the host is not deleted.
-    """
-    row = live_host(txn, command.host_id)
-    outdated = tuple(each for each in row.outdated_volumes if each != command.name)
-    txn.put(msgspec.structs.replace(without_volumes(row, [command.name]), outdated_volumes=outdated))
     return Done("host", row.id)
 
 

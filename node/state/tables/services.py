@@ -32,6 +32,7 @@ from node.model import (
 from node.model.casing import lowercase
 from node.state.handlers import handles
 from node.state.resources.service_ports import with_public_ports
+from node.state.resources.volume_users import release_unused
 from node.state.resources.volumes import shared_folders
 from node.state.rules.backups import backup_labels, check_backup_settings
 from node.state.rules.configs import (
@@ -44,12 +45,11 @@ from node.state.rules.configs import (
     check_scale,
 )
 from node.state.rules.dependencies import check_dependencies
-from node.state.rules.disposable_providers import check_providers
 from node.state.rules.engine import check_for_engine
 from node.state.rules.networks import check_networks
 from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import check_single_writer, contested_volume
+from node.state.rules.single_writer import accepts_writers, check_writers
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
 from node.state.tables.health import RELAPSE_MS, is_container_failing
@@ -161,7 +161,8 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         check_scale(command.scale)
         check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
         check_unit(command.name, launch, sidekicks)
-        check_providers(command.name, launch, sidekicks)
+        shared = check_writers(command, shared_folders(txn.settings), stack=stack.name, is_new=True)
+        command = msgspec.structs.replace(command, shared_volumes=shared)
         for each in sidekicks:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
         launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
@@ -282,7 +283,8 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
         if row.balancer is not None and command.balancer.is_built_in != row.balancer.is_built_in:
             raise RefusedError("InvalidOption", "only the cluster decides which load balancer is the built-in one")
         _check_balancing(txn, changed)
-    changed = _with_checked_backup(txn, row, _with_checked_writers(txn, row, changed))
+    _check_scaled_writers(txn, row, changed)
+    changed = _with_checked_backup(txn, row, changed)
     changed = _with_checked_schedule(txn, row, changed)
     is_updating = row.state == "active" and changed.scale != row.scale
     txn.put(msgspec.structs.replace(changed, state="updating-active") if is_updating else changed)
@@ -314,14 +316,18 @@ def _with_checked_schedule(txn: Txn, before: Service, after: Service) -> Service
     return after if is_same else msgspec.structs.replace(after, due_after=txn.at)
 
 
-def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
-    """Apply the single-writer rule to a change of scale, and remember if the service has had several writers."""
-    if after.scale == before.scale:
-        return after
-    shared, stack = shared_folders(txn.settings), txn.table(Stack)[before.stack_id].name
-    check_single_writer(before, after.scale, shared, stack=stack)
-    had_several = contested_volume(before, shared, stack=stack)
-    return msgspec.structs.replace(after, had_several_writers=True) if had_several else after
+def _check_scaled_writers(txn: Txn, before: Service, service: Service) -> None:
+    """Apply the single-writer rule to a larger scale, also for the launch configs that a rollback would restore."""
+    if service.scale <= before.scale:
+        return
+    shared, stack = shared_folders(txn.settings), txn.table(Stack)[service.stack_id].name
+    check_writers(service, shared, stack=stack)
+    if (upgrade := service.upgrade) is not None:
+        previous = msgspec.structs.replace(service, launch=upgrade.previous, sidekicks=upgrade.previous_sidekicks)
+        try:  # A label that permits several writers describes the program, and so the previous version too.
+            check_writers(previous, shared, stack=stack, is_new=accepts_writers(service.launch))
+        except RefusedError as error:
+            raise RefusedError("Conflict", f"finish the upgrade first: after a rollback, {error}", "scale") from None
 
 
 def with_skipped_dependencies(row: Service, names: tuple[str, ...]) -> Service:
@@ -412,4 +418,6 @@ def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **updates, **cleared))
     if row.upgrade is not None and "upgrade" in cleared:
         drop_unused_stack_secrets(txn, row.stack_id)
+    if removed is not None:
+        release_unused(txn, txn.table(Service)[row.id])
     return Done("service", row.id)

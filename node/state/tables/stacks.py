@@ -34,8 +34,8 @@ from node.model import (
 )
 from node.model.casing import lowercase
 from node.state.handlers import handles
+from node.state.resources.volume_aliases import rename_with_stack
 from node.state.rules.configs import MAX_LABEL, RESERVED_STACK_NAMES, check_name
-from node.state.rules.kept_data import check_rename
 from node.state.secrets import drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
@@ -161,8 +161,7 @@ def update_stack(txn: Txn, command: UpdateStack) -> Done:
         raise RefusedError("Conflict", f"stack {row.name} is being removed")
     if command.name is not None:
         _check_unique_name(txn, row.environment_id, command.name, besides=row.id)
-        services = (each for each in txn.table(Service).values() if each.stack_id == row.id and each.removed is None)
-        check_rename(row, command.name, sorted(services, key=lambda each: each.id))
+        rename_with_stack(txn, row, command.name)
         if command.name != row.name and row.running_redeploy is not None and row.id in txn.table(GitSource):
             raise RefusedError("Conflict", f"stack {row.name} is being deployed from git: rename it afterwards", "name")
     txn.put(

@@ -25,6 +25,7 @@ from node.commands import (
     UpgradeStack,
     UpgradeToService,
 )
+from node.lists import abbreviate
 from node.model import (
     Container,
     Done,
@@ -42,6 +43,7 @@ from node.model import (
     Upgrade,
     UpgradePace,
     UsualPace,
+    Volume,
 )
 from node.model.casing import lowercase
 from node.state.builds import is_current_version, needed_builds
@@ -50,17 +52,15 @@ from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
-from node.state.resources.slot_volumes import may_overlap
+from node.state.resources.slot_volumes import anonymous_paths
+from node.state.resources.volume_users import release_unused
 from node.state.resources.volumes import shared_folders
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
-from node.state.rules.disposable_providers import check_providers
-from node.state.rules.kept_data import check_successor, unmounted_data
-from node.state.rules.move_label_removal import data_in_use, plan_label_removal
-from node.state.rules.requested_hosts import check_requested_host, mode_change_losses
+from node.state.rules.kept_data import MAX_NAMED, abandoned_data, unwritten_sources
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import check_single_writer, check_upgraded_writers, newly_contested_volume
+from node.state.rules.single_writer import check_successor, check_writers, may_overlap
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import (
     ACTION_PHRASES,
@@ -133,7 +133,8 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
         _check_configs(txn, row, command.launch, sidekicks)
     check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
     upgraded = msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks)
-    row = _with_checked_writers(txn, row, upgraded)
+    stack = txn.table(Stack)[row.stack_id].name
+    check_writers(upgraded, shared_folders(txn.settings), stack=stack, field="launchConfig")
     _keep_data(txn, row, upgraded, is_confirmed=command.abandon_data)
     if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
@@ -169,7 +170,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     upgrade = Upgrade(
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
-        start_first=command.start_first and _may_overlap(txn, row, launch, sidekicks),
+        start_first=command.start_first and may_overlap(txn.allocations.by_service.get(row.id, {}).values(), moved),
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,
@@ -188,7 +189,6 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
 def _check_configs(txn: Txn, row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> None:
     check_launches(txn, launches_of(launch, sidekicks), row.environment_id)
     check_unit(row.name, launch, sidekicks)
-    check_providers(row.name, launch, sidekicks)
     check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=launch))
 
 
@@ -240,27 +240,17 @@ def _refuse_no_image(*launches: LaunchConfig) -> None:
 
 
 def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool) -> None:
-    """Record the homes of data that an upgrade begins to track; refuse it, naming all losses, unless `is_confirmed`."""
+    """Release the volumes that an upgrade leaves behind; refuse it, naming their data, unless `is_confirmed`."""
     rows = txn.allocations.by_service.get(before.id, {}).values()
-    losses = [] if is_confirmed else unmounted_data(txn.view(), before, rows, after.launch, after.sidekicks)
-    data = data_in_use(txn.view(), before, rows, after.launch, after.sidekicks)
-    recorded, given_up = plan_label_removal(txn.view(), txn.allocations, after, data)
-    losses += given_up
-    for host in recorded:
-        txn.put(host)
-    check_requested_host(txn.view(), txn.volume_records, before, after, rows)
-    losses += mode_change_losses(txn.view(), txn.volume_records, before, after, rows)
-    if losses and not is_confirmed:
-        raise RefusedError("InvalidOption", "; ".join(losses), "abandonData")
-
-
-def _with_checked_writers(txn: Txn, before: Service, after: Service) -> Service:
-    """Apply the single-writer rule to an upgrade, and return `before`; its earlier replicas do not excuse new data."""
-    shared, stack = shared_folders(txn.settings), txn.table(Stack)[before.stack_id].name
-    check_upgraded_writers(before, after, shared, stack=stack)
-    if before.had_several_writers and newly_contested_volume(before, after, shared, stack=stack):
-        txn.put(before := msgspec.structs.replace(before, had_several_writers=False))
-    return before
+    held = (txn.table(Volume).get(each) for row in rows for each in row.volume_ids)
+    own = [*txn.volumes.of_service(before.id), *filter(None, held)]
+    anonymous = sorted({*anonymous_paths(rows), *(row.path for row in own if row.kind == "anonymous")})
+    lost = abandoned_data(before, after.launch, after.sidekicks, anonymous, unwritten_sources(txn.view(), before, own))
+    if lost and not is_confirmed:
+        names = abbreviate(lost, MAX_NAMED)
+        message = f"{before.name} would start without its data in {names}: keep that mount, or confirm this"
+        raise RefusedError("InvalidOption", message, "abandonData")
+    release_unused(txn, after)
 
 
 def _supersede(service: Service, upgrade: Upgrade) -> Superseded | None:
@@ -321,10 +311,6 @@ def _is_between_crashes(txn: Txn, row: Container) -> bool:
     """Whether a container runs only because it has just been restarted after a crash."""
     has_crashed = row.seen.status == "running" and row.seen.starts > row.restarts_wanted + 1
     return has_crashed and txn.at - (row.seen.started or 0) < RELAPSE_MS
-
-
-def _may_overlap(txn: Txn, service: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> bool:
-    return may_overlap(txn.allocations.by_service.get(service.id, {}).values(), launch, sidekicks)
 
 
 def _abandon_rollback(txn: Txn, service: Service) -> Service:
@@ -388,7 +374,8 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     check_successor(row, successor)
     stack = txn.table(Stack)[successor.stack_id].name
-    check_single_writer(successor, command.final_scale, shared_folders(txn.settings), "finalScale", stack=stack)
+    scaled = msgspec.structs.replace(successor, scale=command.final_scale)
+    check_writers(scaled, shared_folders(txn.settings), stack=stack, field="finalScale")
     done = transition_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,

@@ -5,38 +5,27 @@ removes the dead host, so a volume never belongs to two hosts.
 """
 
 import re
-from collections.abc import Iterable, Sequence
-from functools import partial
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
 from node.commands import CancelVolumeTask, CreateVolumeTask, RemoveHost, ReportVolumeTask
 from node.lists import abbreviate
-from node.model import Done, Host, RefusedError, Service, SlotVolume, TaskVolume, VolumeTask, VolumeTaskConfig
+from node.model import Done, Host, RefusedError, Service, TaskVolume, Volume, VolumeTask, VolumeTaskConfig
 from node.model.volume_backups import CANCELED
 from node.state.handlers import handles
-from node.state.host_removal import MAX_NAMED, describe_data
+from node.state.host_removal import MAX_NAMED, data_on_host, describe_data
 from node.state.rescued_pins import repinned_launch, repinned_services
-from node.state.resources.slot_volumes import MAX_PATH, with_slot_volumes
-from node.state.resources.volume_claims import check_unclaimed, restore_targets
-from node.state.resources.volume_copies import inherit_users, read_globally
-from node.state.resources.volume_limits import check_room
-from node.state.resources.volumes import (
-    MAX_NAME,
-    data_on_host,
-    is_folder,
-    is_within,
-    read_mounts,
-    service_exists,
-    shared_folders,
-    with_records,
-    without_volumes,
-)
+from node.state.resources.migration_groups import rehomed
+from node.state.resources.slot_volumes import MAX_PATH
+from node.state.resources.volume_claims import check_unclaimed
+from node.state.resources.volume_users import new_volume
+from node.state.resources.volumes import MAX_NAME, VOLUME_NAME, is_folder, is_within, read_mounts, shared_folders
 from node.state.rules.affinity import allows_host
 from node.state.rules.backups import MAX_COMMAND
 from node.state.tables.backup_repositories import NO_REPOSITORY, record_check, repository_of
 from node.state.tables.environments import live_environment
-from node.state.tables.hosts import host_by_node, remove_host, volumes_with_home
+from node.state.tables.hosts import host_by_node, remove_host
 from node.state.txn import Txn
 
 MAX_TASKS = 1000
@@ -47,7 +36,6 @@ MAX_TASK_VOLUMES = 256
 MAX_MESSAGE_CHARS = 2000
 """Length at which a task's progress or error message is cut."""
 _CONFIG_FIELDS = VolumeTaskConfig.__struct_fields__
-_VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _SNAPSHOT = re.compile(r"[0-9a-f]{8,64}")
 
@@ -77,7 +65,7 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
     if command.dead_host_id:
         _check_rescue(txn, command, host)
     elif command.operation == "restore":
-        _check_home(txn, command, host)
+        _bind_for_restore(txn, command, host)
     for row in txn.table(VolumeTask).values():
         # Idempotent, so that an interrupted CLI call that is run again attaches to its existing task.
         if _is_pending(txn, row) and all(getattr(row, each) == getattr(command, each) for each in _CONFIG_FIELDS):
@@ -103,7 +91,7 @@ def _host_in(txn: Txn, environment_id: int, host_id: int) -> Host:
 
 def _check_volume(txn: Txn, command: CreateVolumeTask, volume: TaskVolume) -> None:
     name = volume.name
-    is_name = (name, True) in read_mounts([f"{name}:/a"]) if is_folder(name) else _VOLUME.fullmatch(name)
+    is_name = (name, True) in read_mounts([f"{name}:/a"]) if is_folder(name) else re.fullmatch(VOLUME_NAME, name)
     if not is_name or _CONTROL.search(name) or len(name) > MAX_NAME or len(volume.title) > 2 * MAX_PATH:
         raise RefusedError("InvalidFormat", f"{name[:80]!a} is neither a volume nor a folder with data", "volumes")
     if command.operation == "restore" and not _SNAPSHOT.fullmatch(volume.snapshot):
@@ -122,24 +110,22 @@ def _check_volumes(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     for each in command.volumes:
         _check_volume(txn, command, each)
         check_unclaimed(host, [each.name], "restore" if command.operation == "restore" else "backup")
-    if command.operation == "restore":
-        check_room(txn.view(), txn.allocations, host, (each.name for each in command.volumes if not each.path))
 
 
-def _check_home(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
-    """Raise RefusedError if a restore would give a volume a second home.
+def _bind_for_restore(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
+    """Bind the names that a restore creates, so that containers come to them. Refused if another host has one.
 
     The request may stem from a state in which the volume had not moved yet.
     """
-    known = {each.name for each in data_on_host(txn.view(), host.id)}
-    new = {each.name: each for each in command.volumes if each.name not in known}
-    elsewhere = volumes_with_home(txn, host.environment_id, set(new))
-    for name, host_id in restore_targets(txn.table(VolumeTask).values(), host.environment_id):
-        if (other := txn.table(Host).get(host_id)) is not None and other.removed is None and other.id != host.id:
-            elsewhere.add(name)
-    for name, volume in new.items():
-        if volume.path or name in elsewhere:
-            raise RefusedError("Conflict", f"{volume.title} is on another host than {host.name}: see `node volume ls`")
+    for each in command.volumes:
+        rows = txn.volumes.named(host.environment_id, each.name)
+        hosts = {row.host_id for row in rows if row.state == "bound" and row.host_id and not row.is_disposable}
+        if host.id not in hosts and (hosts or each.path):
+            raise RefusedError("Conflict", f"{each.title} is on another host than {host.name}: see `node volume ls`")
+        if host.id not in hosts:
+            old = txn.volumes.at(host.environment_id, each.name, host.id)
+            row = old or new_volume(txn, host.environment_id, each.name, host.id)
+            txn.put(replace(row, state="bound", is_disposable=False, is_per_host=False))
 
 
 def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
@@ -153,9 +139,9 @@ def _check_rescue(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     if host.state != "active":
         raise RefusedError("Conflict", f"{host.name} takes no containers: activate it, or choose another host")
     names = {each.name for each in command.volumes}
-    if both := names & {each.name for each in data_on_host(view, host.id)}:
+    if both := names & {each.name for each in view.volumes.values() if each.host_id == host.id and _is_kept(each)}:
         raise RefusedError("Conflict", f"{host.name} has its own {min(both)}: choose another host")
-    left = [each for each in data_on_host(view, dead.id) if each.name not in names]
+    left = [each for each in data_on_host(view, dead.id) if each.volume.name not in names]
     if left and not command.lose_data:
         lost = ", ".join(describe_data(view, left)[:MAX_NAMED])
         raise RefusedError("Conflict", f"only {dead.name} has {lost}: to give that up, add loseData=true")
@@ -208,6 +194,7 @@ def cancel_volume_task(txn: Txn, command: CancelVolumeTask) -> Done:
     if row.is_replacing:
         raise RefusedError("Conflict", "its host is replacing the data already; what it replaces is kept")
     txn.put(replace(row, finished=txn.at, has_failed=True, message=CANCELED))
+    _release_unrestored(txn, row)
     return Done("volumeTask", row.id)
 
 
@@ -228,14 +215,12 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     if state == "done" and (why := why_rescue_fails(row, host, dead)):
         state, message = "failed", why[:MAX_MESSAGE_CHARS]
     elif state == "done" and row.operation == "restore":
-        outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
-        txn.put(replace(_with_volumes(txn, host, row.volumes), outdated_volumes=outdated))
-        if dead is not None:
-            rows, names = txn.allocations.rows_on_host.get(dead.id, {}).values(), (each.name for each in row.volumes)
-            txn.put(inherit_users(txn.view(), txn.table(Host)[host.id], dead, rows, names))
-            remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
-            for service in list(repinned_services(txn, dead, host)):
-                txn.put(service)
+        _finish_restore(txn, row, host, dead)
+    elif state == "done":
+        for volume in _rows_of(txn, row, host.id):
+            txn.put(replace(volume, backed_up_at=txn.at))
+    if state == "failed":
+        _release_unrestored(txn, row)
     if row.operation == "check" and state != "running":
         record_check(txn, row, (message or "no reason is known") if state == "failed" else "")
     finished = None if state == "running" else txn.at
@@ -264,25 +249,33 @@ def why_rescue_fails(task: VolumeTask, host: Host, dead: Host | None) -> str | N
     return f"{dead.name} came back meanwhile, so its data stays in use, and {unused}: {again}"
 
 
-def _with_volumes(txn: Txn, host: Host, volumes: Sequence[TaskVolume]) -> Host:
-    """Return `host` as the home of `volumes`, so that their containers are scheduled there."""
-    exists = partial(service_exists, txn.view())
-    known = {each.name for each in data_on_host(txn.view(), host.id)}
-    rows = txn.allocations.rows_on_host.get(host.id, {}).values()
-    unwritten = read_globally(txn.view(), host, rows, {each.name for each in volumes if not each.path})
-    host, known = without_volumes(host, unwritten), known - unwritten
-    new = [each for each in volumes if each.name not in known]
-    named = (*host.volumes, *((each.name, each.service_id) for each in new if not each.path))
-    slots = tuple(
-        SlotVolume(
-            name=each.name,
-            path=each.path,
-            service_id=each.service_id,
-            number=each.number,
-            sidekick=each.sidekick,
-            left_at=txn.at,
-        )
-        for each in new
-        if each.path and exists(each.service_id)
-    )
-    return with_slot_volumes(with_records(host, named), slots, exists)
+def _rows_of(txn: Txn, task: VolumeTask, host_id: int) -> list[Volume]:
+    """Return the rows of a task's volumes on a host, or on shared storage."""
+    places = ((each.name, place) for each in task.volumes for place in (host_id, None))
+    return [row for name, place in places if (row := txn.volumes.at(task.environment_id, name, place))]
+
+
+def _is_kept(row: Volume) -> bool:
+    return row.state == "bound" and not row.is_disposable
+
+
+def _finish_restore(txn: Txn, task: VolumeTask, host: Host, dead: Host | None) -> None:
+    """Bind the restored volumes to `host`. A rescue takes them from the `dead` host, and removes that."""
+    outdated = {*host.outdated_volumes} - {each.name for each in task.volumes}
+    txn.put(replace(host, outdated_volumes=tuple(sorted(outdated))))
+    for row in (row for row in _rows_of(txn, task, (dead or host).id) if row.host_id is not None):
+        if dead is not None and (unkept := txn.volumes.at(task.environment_id, row.name, host.id)):
+            txn.drop(Volume, unkept.id)
+        txn.put(rehomed(row, host.id))
+    if dead is not None:
+        remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
+        for service in list(repinned_services(txn, dead, host)):
+            txn.put(service)
+
+
+def _release_unrestored(txn: Txn, task: VolumeTask) -> None:
+    """Undo `_bind_for_restore` for the volumes that nothing has used or filled."""
+    for row in _rows_of(txn, task, task.host_id) if task.operation == "restore" else ():
+        is_unused = not row.service_ids and row.id not in txn.allocations.holders and row.content != "data"
+        if is_unused and row.created >= task.created:
+            txn.put(replace(row, state="released"))

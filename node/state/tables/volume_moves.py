@@ -17,15 +17,13 @@ from node.state.jobs import without_host
 from node.state.resources.migration_groups import (
     MigrationGroup,
     after_move,
+    check_hosts,
     check_movable,
-    check_target,
     migration_groups_on,
     replaced_units,
 )
 from node.state.resources.volume_claims import check_unclaimed
-from node.state.resources.volume_copies import inherit_users
-from node.state.resources.volume_limits import check_room
-from node.state.rules.single_writer import with_slot_of
+from node.state.resources.volume_users import detach_volumes
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
 
@@ -43,14 +41,12 @@ def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
 
 
 def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...]) -> MigrationGroup:
-    rows, services = txn.allocations.rows_on_host, txn.table(Service)
-    found = migration_groups_on(source, rows.get(source.id, {}).values(), services)
+    found = migration_groups_on(txn.view(), source)
     group = next((each for each in found if each.volumes == volumes), None)
     if group is None:
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
-    check_movable(group, services, txn.settings)
-    check_target(source, target, group, rows.get(target.id, {}).values())
-    check_room(txn.view(), txn.allocations, target, volumes)
+    check_movable(group, txn.table(Service), txn.settings)
+    check_hosts(txn.view(), source, target, group)
     return group
 
 
@@ -142,9 +138,11 @@ def _hand_over(txn: Txn, source: Host, target: Host, group: MigrationGroup) -> H
     replaced = {row.id for unit in replaced_units(group) for row in unit}
     for row in group.rows:
         txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
-        source = with_slot_of(txn.view(), source, row)
-    emptied, target = after_move(source, target, group, txn.at)
-    txn.put(inherit_users(txn.view(), target, source, group.rows, group.volumes))
+        detach_volumes(txn, row)
+    emptied, filled, volumes = after_move(txn.view(), source, target, group)
+    txn.put(filled)
+    for volume in volumes:
+        txn.put(volume)
     return emptied
 
 

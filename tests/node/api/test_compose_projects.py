@@ -3,17 +3,15 @@
 from typing import Any
 
 import pytest
-import trio
 from msgspec.structs import replace
-from trio.testing import MockClock
 
 from node import commands as c
 from node.api.compose_projects import MAX_NAMED
 from node.compose.project import HASH
-from node.engine.memory import MemoryEngine
 from node.ports import ComposeContainer
-from tests.fakes.states import done, grown, node_id, with_stack
-from tests.node.api.test_existing_volumes import PROJECT, Site
+from node.state.resources.volume_users import blank_volume
+from tests.fakes.states import grown, node_id, with_stack
+from tests.fakes.volume_site import PROJECT, Site
 
 ANONYMOUS = ComposeContainer(
     name="my_shop-my_db-1", project="my_shop", service="my_db", is_running=False, data={"a" * 64: "/var/lib/db"}
@@ -62,7 +60,7 @@ async def test_other_projects_and_containers_without_data_refuse_nothing(change:
 async def test_stopped_container_refuses_nothing_if_its_service_gets_the_adopted_data(
     is_running: bool, home: int, volume: str, status: int
 ) -> None:
-    site = Site(state=done(grown(3), c.RecordVolumeHomes(name="db", host_ids=(home,))))
+    site = Site(state=replace(grown(3), volumes={1: blank_volume(1, 5, "db", home, 0)}))
     site.engines[node_id(3)].compose_containers.append(replace(ANONYMOUS, is_running=is_running, data={"db": "/db"}))
     file = "services: {my_db: {image: store, volumes: ['db:/db']}}\nvolumes: {db: {name: NAME}}"
     body = STACK | {"dockerCompose": file.replace("NAME", volume)}
@@ -84,53 +82,6 @@ async def test_container_refuses_a_service_of_another_name(is_running: bool) -> 
     site = site_with(replace(ANONYMOUS, service="renamed", is_running=is_running), "my-shop")
     await site.create(dataVolumes=[])
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 409
-
-
-@pytest.mark.parametrize(
-    ("service", "status"),
-    [
-        ("wiki", 409),
-        ("nginx, volumes: [/uploads]", 409),
-        ("nginx", 201),
-        ("wiki, tmpfs: [/uploads/]", 201),
-        ("wiki, volumes: ['/srv:/uploads:ro']", 201),
-        ("wiki, labels: [corral.move=always]", 201),
-        ("wiki, labels: ['io.rancher.scheduler.affinity:host_label=corral.host=h1']", 201),
-    ],
-)
-async def test_silent_host_refuses_exactly_the_services_with_an_anonymous_volume(service: str, status: int) -> None:
-    site = Site()
-    site.engines[node_id(2)].image_volumes["wiki"] = ["/uploads/"]
-    del site.engines[node_id(3)]
-    body = {"name": "new", "dockerCompose": FILE.replace("store", service)}
-    answer = await site.client.post(f"{PROJECT}/environments", body)
-    assert (answer.status, "h3, which may have the data in /uploads" in str(answer.body)) == (status, status == 409)
-
-
-@pytest.mark.parametrize(
-    ("seconds", "error", "status", "said"),
-    [(1, None, 201, ""), (1, "no such manifest", 409, "no such manifest"), (60, None, 409, "still being pulled")],
-)
-async def test_image_that_no_host_has_is_pulled_and_never_taken_for_one_without_volumes(
-    autojump_clock: MockClock, seconds: int, error: str | None, status: int, said: str
-) -> None:
-    site = Site(state=with_stack(grown(2)))
-    del site.engines[node_id(2)]
-    site.engines[node_id(1)].images = set()
-
-    async def pull() -> None:
-        while not site.replica.state.pull_tasks:
-            await site.replica.wait_changed(site.replica.state)
-        await trio.sleep(seconds)
-        [task] = site.replica.state.pull_tasks.values()
-        site.engines[node_id(1)].images = set() if error else {task.image}
-        for number in (1, 2) if error else (1,):
-            site.replica.apply(c.ReportPull(id=task.id, node=node_id(number), error=error))
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(pull)
-        answer = await site.client.post(f"{PROJECT}/environments", STACK)
-    assert (answer.status, said in str(answer.body)) == (status, True)
 
 
 async def test_empty_stack_asks_no_host() -> None:
@@ -167,24 +118,6 @@ async def test_host_that_the_client_has_chosen_on_its_own_does_not_excuse_a_sile
     body = STACK | {"dockerCompose": FILE + "\nx-corral: {on: h1}"}
     assert (await site.client.post(f"{PROJECT}/environments?requireAllHosts=true", body)).status == 409
     assert (await site.client.post(f"{PROJECT}/environments", body)).status == 201
-
-
-async def test_pull_has_only_the_rights_of_the_caller(autojump_clock: MockClock) -> None:
-    site = Site()
-    await site.create(imageUuid="docker:agent:1", dataVolumes=[], privileged=True)
-    key = (await site.client.post(f"{PROJECT}/apikeys", {"role": "restricted"})).body
-    site.client.is_local, site.client.key = False, (key["publicValue"], key["secretValue"])
-    site.engines = {node_id(1): MemoryEngine(site.replica.now_ms, images=())}
-    body = STACK | {"dockerCompose": FILE.replace("store", f"'agent:1@sha256:{'a' * 64}'")}
-    refused = await site.client.post(f"{PROJECT}/environments", body)
-    assert (refused.status, len(site.replica.state.pull_tasks)) == (403, 0)
-
-
-async def test_second_attempt_waits_for_the_pull_of_the_first(autojump_clock: MockClock) -> None:
-    site = Site()
-    site.engines = {node_id(1): MemoryEngine(site.replica.now_ms, images=())}
-    assert [(await site.client.post(f"{PROJECT}/environments", STACK)).status for _ in range(2)] == [409, 409]
-    assert len(site.replica.state.pull_tasks) == 1
 
 
 async def test_silent_host_refuses_a_database_whose_image_declares_no_volume() -> None:

@@ -168,7 +168,7 @@ async def test_restricted_member_removes_a_container_with_data_from_a_host_that_
         replace(site.start, hosts={**site.start.hosts, 1: replace(site.start.hosts[1], up=False)})
     )
     assert (await site.ask("DELETE", "container mine")).status == 200
-    assert site.world.replica.state.hosts[1].volumes
+    assert site.world.replica.state.volumes
 
 
 async def test_what_is_protected_offers_only_reading(site: Site) -> None:

@@ -11,7 +11,7 @@ from node.state.rules.affinity import HOST_LABEL, ON_HOST
 from tests.fakes.sealed import give_key
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.plan.leader.placement.test_volume_homes import written
+from tests.node.plan.leader.placement.test_volumes import written
 
 
 @pytest.fixture
@@ -64,7 +64,7 @@ def test_unused_volume_is_named_and_removed_only_when_confirmed_by_its_whole_nam
     assert "data" in db("volume", "prune", "--dry-run", "--yes").out
     assert "data" in served.engine.named_volumes
     assert db("volume", "rm", "data", "--yes").code == 0
-    assert (served.engine.named_volumes, served.replica.state.hosts[1].volumes, listed(db)) == ({}, (), {})
+    assert (served.engine.named_volumes, served.replica.state.volumes, listed(db)) == ({}, {}, {})
     assert "gave up the data in data" in db("history", "h1").out
 
 
@@ -95,7 +95,7 @@ def test_host_that_does_not_answer_stays_the_home_of_its_volume(db: Typed, serve
     assert db("container", "rm", "one", "--yes").code == 0
     refused = db("volume", "rm", "far", "--yes")
     assert (refused.code, "h2 does not answer" in refused.err) == (1, True)
-    assert served.replica.state.hosts[2].volumes == (("far", 0),)
+    assert [(row.name, row.host_id) for row in served.replica.state.volumes.values()] == [("far", 2)]
 
 
 def test_host_with_data_is_removed_only_with_lose_data(db: Typed, served: Served) -> None:

@@ -18,7 +18,8 @@ from node.state.jobs import is_wanted
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volume_claims import blocking_claim
-from node.state.resources.volumes import anonymous_data, has_local_data, local_data, may_lose_data, overlap, sources_of
+from node.state.resources.volume_needs import data_sources, has_local_data, local_data
+from node.state.resources.volumes import anonymous_data, may_lose_data, overlap, service_exists
 from node.state.rules.backups import (
     BACKUP_LABEL,
     DEFAULT_SETTINGS,
@@ -111,7 +112,7 @@ def _effective_volumes(
 
 
 def _written_names(row: Container) -> set[str]:
-    return {*(name for name, writes in sources_of(row.launch).items() if writes), *row.anonymous_volumes.values()}
+    return {*(name for name, writes in data_sources(row.launch).items() if writes), *row.anonymous_volumes.values()}
 
 
 def _precedence(row: Container) -> Precedence:
@@ -135,14 +136,13 @@ def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
     """
     hosts = {key: row for key, row in state.hosts.items() if row.environment_id == environment_id and not row.removed}
     found: dict[tuple[int, str], HostVolume] = {}
-    for host in hosts.values():
-        left = [TaskVolume(title=name, name=name, service_id=service_id) for name, service_id in host.volumes]
-        left += (
-            _of_slot(state, each.service_id, each.number, each.sidekick, each.path, each.name)
-            for each in host.anonymous_volumes
-            if each.service_id in state.services and state.services[each.service_id].removed is None
-        )
-        found |= {(host.id, each.title): HostVolume(each, host, []) for each in left}
+    for bound in (each for each in state.volumes.values() if each.host_id in hosts and not each.is_disposable):
+        user = next((each for each in bound.service_ids if service_exists(state, each)), 0)
+        left = TaskVolume(title=bound.name, name=bound.name, service_id=user)
+        if bound.kind == "anonymous" and user:
+            left = _of_slot(state, user, bound.number, bound.sidekick, bound.path, bound.name)
+        if bound.kind != "anonymous" or user:
+            found[bound.host_id or 0, left.title] = HostVolume(left, hosts[bound.host_id or 0], [])
         yield
     mounts = InheritedMounts(state)
     for row in state.containers.values():
@@ -162,16 +162,16 @@ def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
 def last_backups(state: State) -> Steps[dict[tuple[int, str | None], int]]:
     """Return when the last successful backup of each volume ended, by host id and the volume's name."""
     found: dict[tuple[int, str | None], int] = {}
-    for task in sorted(state.volume_tasks.values(), key=lambda each: each.id):
-        if task.operation == "backup" and task.finished and not task.has_failed:
-            found |= {(task.host_id, each.name): task.finished for each in task.volumes}
+    for row in (row for row in state.volumes.values() if row.backed_up_at):
+        hosts = state.hosts if row.host_id is None else (row.host_id,)
+        found |= {(host_id, row.name): row.backed_up_at for host_id in hosts}
         yield
     return found
 
 
 def uses_any(row: Container, names: Iterable[str]) -> bool:
     """Return whether a container mounts any of the volumes or folders `names`, or a parent or subfolder of them."""
-    sources = (*sources_of(row.launch), *row.anonymous_volumes.values())
+    sources = (*data_sources(row.launch), *row.anonymous_volumes.values())
     return any(overlap(source, name) for name in names for source in sources)
 
 

@@ -15,28 +15,13 @@ from node.state import Allocations
 from node.state.resources.migration_groups import (
     MigrationGroup,
     after_move,
+    check_hosts,
     check_movable,
-    check_target,
-    migration_groups_on,
     replaced_units,
 )
-from node.state.resources.volume_copies import inherit_users
 from node.state.rules.affinity import allows_host
-from node.state.rules.trackable_data import untracked_data_of
 from node.state.units import launches_of
 from node.steps import Steps
-
-
-def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:
-    """Return the volumes and containers of `source`, split into groups that must migrate together."""
-    rows = (row for row in state.containers.values() if row.host_id == source.id and row.removed is None)
-    return migration_groups_on(source, rows, state.services)
-
-
-def _check_all_data_moves(state: State, group: MigrationGroup) -> None:
-    for service in (state.services[each] for each in group.service_ids):
-        if data := untracked_data_of(service, (row for row in group.rows if row.service_id == service.id)):
-            raise RefusedError("Conflict", f"{data.describe(service.name)}: {data.advice}")
 
 
 def check_arrival(state: State, source: Host, target: Host, group: MigrationGroup) -> Steps[None]:
@@ -44,8 +29,8 @@ def check_arrival(state: State, source: Host, target: Host, group: MigrationGrou
 
     This is a generator that yields to let other tasks run; the caller must exhaust it.
     """
+    check_hosts(state, source, target, group)
     check_movable(group, state.services, state.settings)
-    _check_all_data_moves(state, group)
     for service in (state.services[each] for each in group.service_ids):  # Also those that have no container now.
         launches = launches_of(service.launch, service.sidekicks)
         if not all(allows_host(each.labels, target.rule_labels) for each in launches):
@@ -57,10 +42,10 @@ def check_arrival(state: State, source: Host, target: Host, group: MigrationGrou
         if row.id not in moving and row.environment_id == source.environment_id:
             allocations.add(row)
             yield
-    check_target(source, target, group, allocations.rows_on_host[target.id].values())
-    emptied, filled = after_move(source, target, group, state.last_at)
-    hosts = {source.id: emptied, target.id: inherit_users(state, filled, source, group.rows, group.volumes)}
-    plan = PlanBuilder(replace(state, hosts=state.hosts | hosts), state.last_at, Random(0), allocations)
+    emptied, filled, volumes = after_move(state, source, target, group)
+    hosts, moved = {source.id: emptied, target.id: filled}, {row.id: row for row in volumes}
+    state = replace(state, hosts=state.hosts | hosts, volumes=state.volumes | moved)
+    plan = PlanBuilder(state, state.last_at, Random(0), allocations)
     for first, *_ in (unit for unit in units if unit[0].desired != "removed"):
         service = state.services[first.service_id or 0]
         why = yield from fill_slots(plan, service, 1)

@@ -54,8 +54,11 @@ class Filter:
 
     remedy: ClassVar[str]
     """Advice to the user if this filter leaves no host."""
-    remedy_is_safe: ClassVar[bool] = True
-    """False if following the remedy could separate a container from its data. Such remedies are listed last."""
+
+    @property
+    def advice(self) -> str:
+        """The `remedy`, or one that depends on the filter's values."""
+        return self.remedy
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         """Return why `host` cannot have the container, None if it can."""

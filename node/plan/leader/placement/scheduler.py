@@ -9,7 +9,6 @@ service; a replacement inherits it. A *refusal* is an `Unschedulable` result.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property
 from itertools import chain, count
 
 import msgspec
@@ -29,14 +28,15 @@ from node.plan.leader.placement.filters import (
 )
 from node.plan.leader.placement.ranking import HostScore, Ranking
 from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
-from node.plan.leader.placement.untracked_homes import HasUntrackedData, UntrackedHomes
-from node.plan.leader.placement.volume_homes import NotMoving, VolumeHomes
-from node.plan.leader.placement.volume_limits import VolumeLimits
+from node.plan.leader.placement.volumes import HasVolumes, VolumePlanner
 from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, Subnet, parse_subnet
+from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.ports import HostPorts
 from node.state.resources.service_ports import ServicePorts
+from node.state.resources.volume_index import VolumeIndex
+from node.state.resources.volume_needs import VolumeUnit
 from node.state.service_kinds import NO_LAUNCH
 from node.state.units import launches_of, split_ports
 
@@ -55,14 +55,14 @@ class Unschedulable(msgspec.Struct, frozen=True):
 class Scheduler:
     """Places containers during one planning round. Hosts only become fuller meanwhile, so refusals are cached."""
 
-    def __init__(self, state: State, allocations: Allocations) -> None:
+    def __init__(self, state: State, allocations: Allocations, volumes: VolumeIndex | None = None) -> None:
+        """`volumes`, if given, is the index of the volumes of `state`."""
         self._state = state
         self._allocations = allocations
         self._members: dict[int, list[Host]] = {}
         """Environment → its hosts."""
         self._service_ports: dict[int, HostPorts] = {}
-        self._volumes: dict[int, VolumeHomes] = {}
-        self._untracked = UntrackedHomes(state)
+        self.volumes = VolumePlanner(state, allocations, volumes)
         self._refusals: dict[tuple[int, tuple[Filter, ...]], Unschedulable] = {}
 
     def search(
@@ -86,12 +86,10 @@ class Scheduler:
         has_pods = environment is not None and environment.orchestration == "kubernetes"
         filters = (*hard, *filters_of(launches, lambda: self._named_ports(environment_id), has_pods=has_pods))
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
-        filters += self.volumes(environment_id).without_old_copies(launches)
-        filters += tuple(self._volume_limits.filters(launches, service_id))
-        filters += self._untracked.filters(service_id)
-        soft += self.volumes(environment_id).preferences(launches)
-        soft = soft or self.volumes(environment_id).stack_preference(launches, service_id)
-        return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
+        effective = effective_launches(launch, sidekicks) if len(launches) > 1 else launches
+        unit = VolumeUnit(self._state, environment_id, effective, self._state.services.get(service_id or 0))
+        soft += self.volumes.preferences(unit)
+        return PlacementSearch(self, self._allocations, unit, filters, service_id, soft, launches)
 
     def search_for(self, service: Service) -> PlacementSearch:
         """Start to search for places for the next containers of a service."""
@@ -103,7 +101,7 @@ class Scheduler:
         Slots that have left volume data on a host come first, so that the data is reused. The others follow from 1 up.
         """
         held = self._allocations.numbers(service.id)
-        with_data = self.volumes(service.environment_id).slots_with_data(service)
+        with_data = self.volumes.binder(VolumeUnit.of(self._state, service)).vacant_slots()
         numbers = chain(with_data, (number for number in count(1) if number not in with_data))
         return (number for number in numbers if number not in held)
 
@@ -114,13 +112,14 @@ class Scheduler:
         that host has no such data, it takes a number that belongs to the data of no other host. The result is None
         while its predecessor on that host is being removed, and so still has the number.
         """
-        volumes = self.volumes(service.environment_id)
-        if not volumes.is_per_host(service) or proposed in volumes.slots_with_data(service):
+        unit = VolumeUnit.of(self._state, service)
+        if not unit.needs or unit.mode != "per-host" or proposed in self.volumes.binder(unit).vacant_slots():
             return proposed
         rows = self._allocations.by_service.get(service.id, {}).values()
         if any(row.host_id == host_id and row.desired == "removed" for row in rows):
             return None
-        owners = volumes.slots_by_host(service)
+        copies = (row for need in unit.needs for row in self.volumes.index.named(service.environment_id, need.name))
+        owners = {row.host_id: row.number for row in copies if row.is_per_host and row.number and row.state == "bound"}
         if host_id in owners and owners[host_id] not in self._allocations.numbers(service.id):
             return owners[host_id]
         taken = set(owners.values())
@@ -132,16 +131,6 @@ class Scheduler:
             own = (row for row in self._state.services.values() if row.environment_id == environment_id)
             self._service_ports[environment_id] = ServicePorts(own).by_environment[environment_id]
         return self._service_ports[environment_id]
-
-    @cached_property
-    def _volume_limits(self) -> VolumeLimits:
-        return VolumeLimits(self._state)
-
-    def volumes(self, environment_id: int) -> VolumeHomes:
-        """Return where the volumes of an environment are."""
-        if environment_id not in self._volumes:
-            self._volumes[environment_id] = VolumeHomes(self._state, self._allocations, environment_id)
-        return self._volumes[environment_id]
 
     def members(self, environment_id: int) -> list[Host]:
         """Return the hosts of an environment."""
@@ -184,7 +173,7 @@ class PlacementSearch:
         self,
         scheduler: Scheduler,
         allocations: Allocations,
-        environment_id: int,
+        unit: VolumeUnit,
         filters: tuple[Filter, ...],
         service_id: int | None,
         preferences: tuple[Filter, ...],
@@ -195,9 +184,8 @@ class PlacementSearch:
         self._launches = launches
         self._scheduler = scheduler
         self._allocations = allocations
-        self._environment_id = environment_id
+        self._unit, self._environment_id = unit, unit.environment_id
         self._fixed = self._filters = filters
-        self._volumes = scheduler.volumes(environment_id)
         self._service_id = service_id
         self._ranking: Ranking | None = None
         """Hosts that are not excluded yet; built on first use."""
@@ -212,10 +200,9 @@ class PlacementSearch:
         if preferences != self._preferences:
             self._preferences, self._ranking, self._last = preferences, None, None
 
-    def _refresh_volume_filters(self, of_slot: tuple[Filter, ...] = ()) -> None:
+    def _refresh_volume_filters(self, number: int | None = None) -> None:
         """Each place can change where the next container must be, and bring back hosts that were excluded."""
-        of_volumes = self._volumes.filters(self._launches, self._service_id, in_place=bool(of_slot))
-        filters = (*of_slot, *of_volumes, *self._fixed)
+        filters = (*self._scheduler.volumes.filters(self._unit, number), *self._fixed)
         if filters != self._filters:
             self._filters, self._ranking, self._last = filters, None, None
 
@@ -225,16 +212,15 @@ class PlacementSearch:
         If the slot has left volume data on a host, only that host fits. If the slot has retained an IP address, that
         address is reused where possible.
         """
-        home = self._volumes.slots_with_data(service).get(number)
-        return self.place(service.retained.get(str(number)), () if home is None else (home,))
+        return self.place(service.retained.get(str(number)), number)
 
-    def place(self, retained: str | None = None, of_slot: tuple[Filter, ...] = ()) -> Placement | Unschedulable:
+    def place(self, retained: str | None = None, number: int | None = None) -> Placement | Unschedulable:
         """Choose the best host for the next unit, and an address and ports there.
 
         `retained` is an IP address to reuse. If it is free and the host that owns its subnet fits, that host is chosen.
-        `of_slot` holds extra filters that tie the unit to the data of its slot.
+        `number` is the unit's slot, which may have data.
         """
-        self._refresh_volume_filters(of_slot)
+        self._refresh_volume_filters(number)
         refusal = self._scheduler.refusal(self._environment_id, self._filters)
         if refusal is not None:
             return refusal
@@ -286,8 +272,8 @@ class PlacementSearch:
             replace(each, replaced=old.deployment_unit)
             if isinstance(each, ContainerAffinity | EnoughResources)
             else each
-            for each in (*self._volumes.filters(self._launches, self._service_id, in_place=True), *self._fixed)
-            if not isinstance(each, OnePerHost | HasUntrackedData)
+            for each in (*self._scheduler.volumes.filters(self._unit, old.number, host.id), *self._fixed)
+            if not isinstance(each, OnePerHost)
         ]
         if any(each.excludes(self._allocations, host) for each in filters):
             return Unschedulable(_explain(self._allocations, [host], filters))
@@ -335,6 +321,10 @@ def _no_hosts(environment_id: int) -> str:
 
 def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[Filter]) -> str:
     """Say which filter excluded which hosts."""
+    if wait := next(
+        (each.restriction for each in filters if isinstance(each, HasVolumes) and each.restriction.is_wait), None
+    ):
+        return ": ".join(filter(None, (wait.reason, wait.advice)))
     excluded: dict[str, list[str]] = {}
     remedies: dict[str, bool] = {}
     for host in hosts:
@@ -344,11 +334,9 @@ def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[
                 named = excluded.setdefault(reason, [])
                 # Only some hosts are named: describing all of them could take as long as the rest.
                 named.append(each.detail(allocations, host) if len(named) < MAX_NAMED_HOSTS else "")
-                remedies[each.remedy] = each.remedy_is_safe
+                remedies[each.advice] = isinstance(each, HasVolumes)
                 break
-    if NotMoving.remedy in remedies:  # Nobody should give up data for what passes.
-        remedies = {remedy: True for remedy, is_safe in remedies.items() if is_safe}
-    advice = " or ".join(sorted(remedies, key=lambda each: not remedies[each]))
+    advice = " or ".join(sorted(remedies, key=remedies.__getitem__))  # Data is touched last.
     return f"no host fits: {_summarize_exclusions(excluded)}: {advice}"
 
 

@@ -8,10 +8,9 @@ from functools import cached_property
 
 from node.model import Container, Service, State
 from node.state.jobs import has_ended, is_finished_job, is_job, may_repeat, runs_once
+from node.state.resources.volume_needs import data_sources
 from node.state.resources.volumes import (
     MOVE_LABEL,
-    START_FIRST_LABEL,
-    allows_overlap,
     is_folder,
     is_on_network,
     is_within,
@@ -19,7 +18,7 @@ from node.state.resources.volumes import (
     shared_folders,
 )
 from node.state.rules.affinity import is_global
-from node.state.rules.databases import untracked_data_directory
+from node.state.rules.single_writer import may_overlap
 from node.state.units import resolve_sidekick_name, unit_dependencies
 
 
@@ -34,7 +33,7 @@ def why_pinned(state: State, row: Container) -> str | None:
         return "it was requested there"
     data = _local_data(row, shared_folders(state.settings))
     if data is not None and label != "always":
-        return f"it has data there in {data}; the label {MOVE_LABEL}=always would start it elsewhere without"
+        return f"it has data there in {data}"
     return None
 
 
@@ -96,12 +95,12 @@ def why_unit_stays(jobs: AwaitedJobs, service: Service | None, unit: Collection[
     if first is not None and runs_once(first.launch) and (why := _why_job_stays(jobs, service, first)):
         return why
     why = next(filter(None, (why_pinned(jobs.state, row) for row in unit)), None)
-    return why or (_why_writer_stays(jobs.state, unit) if service.scale == 1 else None)
+    return why or (_why_writer_stays(jobs.state, service, unit) if service.scale == 1 else None)
 
 
-def _why_writer_stays(state: State, unit: Collection[Container]) -> str | None:
+def _why_writer_stays(state: State, service: Service, unit: Collection[Container]) -> str | None:
     """A move starts the new container first, so shared storage would have two writers where it had one."""
-    if _cannot_write(unit) or allows_overlap(row.launch for row in unit):
+    if _cannot_write(unit) or may_overlap(unit, service):
         return None
     shared = shared_folders(state.settings)
     for row in unit:
@@ -109,7 +108,7 @@ def _why_writer_stays(state: State, unit: Collection[Container]) -> str | None:
             if writes and (is_within(name, shared) or is_on_network(row.launch, name)):
                 return (
                     f"it would write to {name} together with its replacement: `node container rm {row.title}` stops it"
-                    f" first; the label {START_FIRST_LABEL}=always, on sidekicks too, lets them overlap"
+                    " first"
                 )
     return None
 
@@ -138,8 +137,7 @@ def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str |
 
 def _local_data(row: Container, shared: Collection[str]) -> str | None:
     """Return a named volume, a folder or the path of an anonymous volume with data of this host only."""
-    for name, writes in read_mounts(row.launch.data_volumes):
+    for name, writes in data_sources(row.launch).items():
         if (writes and not is_within(name, shared)) if is_folder(name) else not is_on_network(row.launch, name):
             return name
-    directory = untracked_data_directory(row.launch)
-    return next(iter(row.anonymous_volumes), directory.on_host if directory else None)
+    return next(iter(row.anonymous_volumes), None)

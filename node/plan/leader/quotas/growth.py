@@ -186,9 +186,18 @@ def _preference(state: State, command: c.SetPreference) -> Growth:
     return Growth(command.account_id, new - (0 if old is None else size_of(old)))
 
 
-def _volume_homes(state: State, command: c.RecordVolumeHomes) -> Growth:
-    rows = [state.hosts[each] for each in set(command.host_ids) if each in state.hosts]
-    return Growth(rows[0].environment_id, len(rows) * (len(command.name.encode()) + LINK_BYTES)) if rows else NOTHING
+def _volume_search(state: State, command: c.RecordVolumeSearch) -> Growth:
+    return Growth(command.environment_id, size_of(command.results) + ROW_BYTES * len(command.results))
+
+
+def _bound_volume(state: State, command: c.BindVolume) -> Growth:
+    host = state.hosts.get(command.host_id)
+    return NOTHING if host is None else Growth(host.environment_id, size_of(command) + ROW_BYTES)
+
+
+def _renamed_volume(state: State, command: c.RenameVolume) -> Growth:
+    copies = sum(row.name == command.name for row in state.volumes.values())
+    return Growth(command.environment_id, copies * (size_of(command.alias) + REST_BYTES))
 
 
 def _host_report(state: State, command: c.ReportHost | c.ClaimHost) -> Growth:
@@ -323,14 +332,17 @@ def _planned_container(state: State, command: c.AddContainer) -> Growth:
     if row is None:
         return NOTHING
     size, count = unit_bytes(row.launch, row.sidekicks), 1 + len(row.sidekicks)
-    return Growth(row.environment_id, size, -size, "containers", count, -count)
+    mounts = (each for launch in launches_of(row.launch, row.sidekicks) for each in launch.data_volumes)
+    volumes = sum(size_of(each) + ROW_BYTES for each in mounts)
+    return Growth(row.environment_id, size + volumes, -size, "containers", count, -count)
 
 
 def _placement(state: State, command: c.PlaceContainer) -> Growth:
     row = state.containers.get(command.id)
-    if row is None or command.placement is not None:
+    if row is None:
         return NOTHING
-    return Growth(row.environment_id, _beyond_free(command.why))
+    volumes = sum(size_of(each) + ROW_BYTES for each in row.launch.data_volumes)
+    return Growth(row.environment_id, _beyond_free(command.why) if command.placement is None else volumes)
 
 
 def _delay(state: State, command: c.DelayMove) -> Growth:
@@ -342,8 +354,8 @@ def _container_report(state: State, command: c.ReportContainers) -> Growth:
     texts = ((each.seen.external_id, each.seen.message) for each in command.observations)
     stored = sum(_beyond_free(external_id) + _beyond_free(message) for external_id, message in texts)
     volumes = (each.seen.anonymous_volumes for each in command.observations)
-    # The row has them twice.
-    return Growth(stored=stored + sum(2 * size_of(each) for each in volumes if each))
+    # The container's row has them twice, and each gets a row of its own.
+    return Growth(stored=stored + sum(3 * size_of(each) + ROW_BYTES * len(each) for each in volumes if each))
 
 
 def _beyond_free(text: str | None) -> int:
@@ -432,7 +444,10 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ReportOrchestrator: _reserved(_command_size),
     **dict.fromkeys((c.ReportAlarms, c.NoteOnsets), _reserved(_command_size)),
     **dict.fromkeys((c.ClaimSwarm, c.RecordSwarm, c.RecoverSwarm), _reserved(_command_size)),
-    c.RecordVolumeHomes: _volume_homes,
+    c.RecordVolumeSearch: _reserved(_volume_search),
+    c.BindVolume: _reserved(_bound_volume),
+    c.RenameVolume: _renamed_volume,
+    c.ReportVolumes: _reserved(lambda state, command: Growth(stored=REST_BYTES * len(command.inodes))),
     c.CreateService: _service,
     c.AddBuiltInBalancer: _reserved(_built_in_balancer),
     c.UpdateService: _service_change,

@@ -14,7 +14,7 @@ from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import set_status, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
-from node.state.rules.kept_data import write_same_data
+from node.state.rules.single_writer import write_same_data
 from node.state.service_kinds import runs_containers
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.health import container_health

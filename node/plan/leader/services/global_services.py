@@ -5,7 +5,7 @@ from node.model import Container, Service
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.rules import ServiceRules
 from node.plan.leader.services.steps import removal
-from node.state.resources.volumes import has_local_data
+from node.state.resources.volume_needs import VolumeUnit, has_local_data
 from node.state.tables.drains import is_past_drain_deadline
 
 
@@ -56,8 +56,10 @@ def _has_no_successor(plan: PlanBuilder, service: Service, row: Container) -> bo
     """Whether a unit with data keeps serving, because the rules of an upgrade exclude all hosts with that data."""
     if service.upgrade is None or not any(map(has_local_data, plan.allocations.unit_of(row))):
         return False
-    is_old = not service.upgrade.made(row.create_index)
-    return is_old and plan.scheduler.volumes(service.environment_id).required.is_out_of_reach(service)
+    unit = VolumeUnit.of(plan.state, service)
+    hosts = [host.id for host in plan.scheduler.members(service.environment_id) if host.up and unit.allows(host)]
+    restrictions = plan.scheduler.volumes.binder(unit).restrictions()
+    return not service.upgrade.made(row.create_index) and not all(any(map(each.allows, hosts)) for each in restrictions)
 
 
 def _end_upgrade(plan: PlanBuilder, service: Service, row: Container) -> None:

@@ -15,6 +15,7 @@ from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.steps import Requeue, add_unit, is_reachable
 from node.state.clock import MAX_BACK_MS
 from node.state.jobs import RUNNABLE_STATES, has_ended
+from node.state.resources.volume_needs import VolumeUnit
 from node.state.resources.volumes import MOVE_LABEL, anonymous_data
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.job_runs import MAX_RUN_MESSAGE
@@ -105,7 +106,7 @@ def _place(plan: PlanBuilder, service: Service, earlier: list[Container]) -> Pla
     What the `earlier` containers reserve counts as free.
     """
     search = plan.scheduler.search_for(service)
-    if not earlier or plan.scheduler.volumes(service.environment_id).slots_with_data(service):
+    if not earlier or plan.scheduler.volumes.binder(VolumeUnit.of(plan.state, service)).vacant_slots():
         with without_containers(plan.allocations, earlier):
             there = search.place_in(service, 1)
     else:

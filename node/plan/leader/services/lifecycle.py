@@ -41,6 +41,7 @@ from node.plan.leader.services.steps import (
 from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade, reconcile_detached
+from node.state.resources.volume_needs import VolumeUnit, wants_containers
 from node.state.rules.affinity import is_global
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
@@ -85,6 +86,8 @@ def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     yield from reconcile_detached(plan, service, rows)
     if plan.mark != mark:
         return "next plan"
+    if wants_containers(service) and plan.scheduler.volumes.awaits_search(VolumeUnit.of(plan.state, service)):
+        return "room"  # It takes a moment, and is nothing to report.
     if (yield from wait_for_previous_writer(plan, service)):
         return "stack"
     if (yield from wait_for_dependencies(plan, service, rows)):
@@ -156,6 +159,8 @@ def plan_container(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
 
 def _place(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
     yield
+    if plan.scheduler.volumes.awaits_search(VolumeUnit.of(plan.state, row)):
+        return "room"
     placement = plan.scheduler.search(row.environment_id, row.launch).place()
     if isinstance(placement, Unschedulable):
         if row.message != placement.why:

@@ -38,6 +38,7 @@ from node.plan.leader.services.steps import (
     why_unit_stays,
 )
 from node.state.resources.slot_volumes import may_leave_data
+from node.state.resources.volume_needs import VolumeUnit
 from node.state.sidekick_upgrades import find_primary, may_keep_primary
 from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
@@ -248,8 +249,9 @@ def _complete(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Steps[R
         if problem is None:
             set_status(plan, service, service.state, _progress(plan, service, slots))
             return "change"
-        required = plan.scheduler.volumes(service.environment_id).required
-        if service.state == "upgrading" and required.filters(service):
+        unit = VolumeUnit.of(plan.state, service)
+        is_given_hosts = unit.mode in ("global", "request")
+        if service.state == "upgrading" and is_given_hosts and plan.scheduler.volumes.filters(unit, None):
             set_status(plan, service, service.state, problem, is_stuck=True)
             return "room"
     # A container that has no place had none before: all others are replaced.

@@ -1757,7 +1757,7 @@ export interface Problem extends Resource {
   readonly advice: string | null;
   readonly affects: readonly string[];
   readonly cause: string | null;
-  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "old-files" | "shared-data" | "untracked-data" | "label-suspended" | "seed-retired" | "container-failed" | "out-of-memory" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
+  readonly kind: "no-leader" | "paused" | "host-down" | "docker-down" | "tunnel-down" | "disk-full" | "host-fault" | "unreachable" | "orchestrator" | "service-down" | "service-degraded" | "upgrade-stuck" | "job-failed" | "targets-refuse" | "server-errors" | "release-failed" | "old-files" | "seed-retired" | "container-failed" | "out-of-memory" | "no-spare-voter" | "certificate" | "backup" | "machine" | "quota" | "receiver" | "alarm";
   readonly severity: "critical" | "warning" | "notice";
   readonly since: string | null;
   readonly sinceTS: number | null;
@@ -2616,6 +2616,8 @@ export interface VirtualMachineDisk extends Resource {
 
 export interface Volume extends Resource {
   readonly accountId: string | null;
+  readonly alias: string | null;
+  readonly binding: "bound" | "disposable" | "per-host" | "released" | "unbound" | null;
   readonly copy: string | null;
   readonly created: string | null;
   readonly createdTS: number | null;
@@ -2623,11 +2625,13 @@ export interface Volume extends Resource {
   readonly driver: string;
   readonly driverOpts: Readonly<Record<string, string>> | null;
   readonly externalId: string | null;
+  readonly foundOn: readonly string[];
   readonly hostId: string | null;
   readonly imageId: string | null;
   readonly instanceId: string | null;
   readonly isHostPath: boolean;
   readonly isPrunable: boolean;
+  readonly isWritten: boolean;
   readonly kind: string | null;
   readonly lastBackup: string | null;
   readonly lastBackupTS: number | null;
@@ -2643,6 +2647,11 @@ export interface Volume extends Resource {
   readonly uri: string | null;
   readonly usedBy: readonly unknown[];
   readonly uuid: string | null;
+}
+
+export interface VolumeBinding extends Resource {
+  readonly empty: boolean;
+  readonly name: string;
 }
 
 export interface VolumeMoveCancel extends Resource {
@@ -2662,6 +2671,10 @@ export interface VolumeMovePlan extends Resource {
 export interface VolumeOptions extends Resource {
   readonly driver: string | null;
   readonly options: Readonly<Record<string, string>> | null;
+}
+
+export interface VolumeRenaming extends Resource {
+  readonly name: string;
 }
 
 export interface VolumeTask extends Resource {

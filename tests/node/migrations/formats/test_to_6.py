@@ -7,11 +7,11 @@ from node import commands as c
 from node.capabilities.monitoring.plan.problems.migrated import problems_of_migrated_rows
 from node.migrations.formats import to_5
 from node.model import LaunchConfig, Service, State
-from node.state.resources.volumes import data_on_host
+from node.state.host_removal import data_on_host
 from node.state.rules.affinity import pinned_to
 from tests.fakes.states import done
 from tests.node.migrations.formats.snapshots import decoded, migrated, stored
-from tests.node.plan.leader.placement.test_volume_homes import after
+from tests.node.plan.leader.placement.test_volumes import after
 from tests.node.plan.leader.services.test_lifecycle import live
 
 
@@ -54,7 +54,7 @@ def test_service_whose_record_was_erased_waits_for_a_pin(number: int, name: str)
 
 def test_each_host_that_may_have_the_data_lists_it() -> None:
     state = migrated(5)
-    found = [[each.name for each in data_on_host(state, host_id)] for host_id in state.hosts]
+    found = [[each.volume.name for each in data_on_host(state, host_id)] for host_id in state.hosts]
     assert found == [["/srv/erased", "erased"]] * 3
 
 
@@ -76,7 +76,9 @@ def test_records_are_trusted_once_the_hosts_were_searched() -> None:
 def test_outdated_copy_gets_no_record() -> None:
     state = stored(5)
     state["hosts"][1]["outdated_volumes"] = ["erased"]
-    assert decoded(state).hosts[1].volumes == (("/srv/erased", 1),)
+    assert [(row.name, row.host_id, row.service_ids) for row in decoded(state).volumes.values()] == [
+        ("/srv/erased", 1, (1,))
+    ]
 
 
 def test_data_that_was_given_up_with_its_host_is_not_awaited() -> None:

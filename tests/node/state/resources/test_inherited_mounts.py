@@ -15,7 +15,7 @@ from node.steps import finish
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import NOW, planned
 from tests.node.plan.host.test_twins import NFS, SHARED, created, plan
-from tests.node.plan.leader.placement.test_volume_homes import written
+from tests.node.plan.leader.placement.test_volumes import written
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.rules.test_kept_data import refusal
 from tests.node.state.rules.test_single_writer import DATA, PER_HOST, database

@@ -8,7 +8,7 @@ from node import commands as c
 from node.model import Refused, Sidekick, StackFiles, State
 from node.state import apply
 from tests.fakes.states import done, launch, with_service
-from tests.node.plan.leader.placement.test_volume_homes import after, written
+from tests.node.plan.leader.placement.test_volumes import after, written
 from tests.node.plan.leader.services.test_lifecycle import shop
 
 

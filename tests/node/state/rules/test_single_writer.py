@@ -4,11 +4,12 @@ import re
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from node import commands as c
-from node.model import LaunchConfig, Refused, RefusedError, Sidekick, State, VolumeOptions
+from node.model import LaunchConfig, Refused, Sidekick, State, VolumeOptions
 from node.state import apply
-from node.state.rules.single_writer import VOLUMES_LABEL, check_single_writer, exclusive_volumes, shared_volume_warning
+from node.state.rules.single_writer import VOLUMES_LABEL, exclusive_volumes
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import live
 from tests.node.plan.leader.services.test_recovery import settled
@@ -65,14 +66,14 @@ def test_second_writer_is_refused(fields: dict[str, Any], scales: tuple[int, ...
         {"data_volumes": DATA, "labels": {"corral.move": "always"}},
     ],
 )
-def test_service_without_a_contested_volume_is_scaled_and_not_warned(fields: dict[str, Any]) -> None:
+def test_service_without_a_contested_volume_is_scaled(fields: dict[str, Any]) -> None:
     service = scaled(database(launch=launch(**fields)), 2).services[1]
-    assert (service.scale, shared_volume_warning(service, "shop")) == (2, None)
+    assert (service.scale, service.shared_volumes) == (2, ())
 
 
-def test_service_that_was_created_with_several_writers_is_warned_and_may_return_to_that_scale() -> None:
+def test_service_that_was_created_with_several_writers_may_return_to_that_scale() -> None:
     state = database(scale=2, **WRITERS[0])
-    assert "2 containers write to db" in str(shared_volume_warning(state.services[1], "shop"))
+    assert state.services[1].shared_volumes == ("db",)
     assert scaled(state, 0, 1, 3).services[1].scale == 3
 
 
@@ -84,7 +85,7 @@ def test_replicas_from_before_the_service_had_data_permit_no_second_writer() -> 
 def test_label_that_a_rollback_would_remove_permits_no_second_container() -> None:
     upgrade = c.UpgradeService(id=1, launch=launch(data_volumes=DATA, labels=PER_HOST))
     state = settled(done(settled(database(**WRITERS[0])), upgrade))
-    assert "after a rollback: finish the upgrade" in refusal(state, c.UpdateService(id=1, scale=2))
+    assert "finish the upgrade first: after a rollback" in refusal(state, c.UpdateService(id=1, scale=2))
     assert scaled(settled(done(state, c.FinishUpgrade(id=1))), 2).services[1].scale == 2
 
 
@@ -111,7 +112,6 @@ def test_data_per_host_never_gets_two_containers_on_one_host() -> None:
 def test_hard_rule_against_its_own_containers_means_data_per_host(rule: str) -> None:
     state = settled(scaled(database(launch=launch(data_volumes=DATA, labels={"app": "db", AVOIDS: rule})), 3))
     assert sorted(row.host_id or 0 for row in live(state)) == [1, 2, 3]
-    assert shared_volume_warning(state.services[1], "shop") is None
 
 
 @pytest.mark.parametrize(("mount", "labels"), [("db:/data:ro", {}), ("db:/data", {VOLUMES_LABEL: "shared"})])
@@ -144,8 +144,7 @@ def test_label_of_a_backup_container_does_not_permit_a_second_database_in_its_un
     server, backup = launch(data_volumes=DATA), launch(data_volumes=DATA, labels={VOLUMES_LABEL: "shared"})
     for primary, sidekick in ((server, backup), (backup, server)):
         state = database(launch=primary, sidekicks=(Sidekick(name="other", launch=sidekick),))
-        with pytest.raises(RefusedError, match="on sidekicks too"):
-            check_single_writer(state.services[1], 2, (), stack="shop")
+        assert "would write to db" in refusal(state, c.UpdateService(id=1, scale=2))
 
 
 def test_several_writers_among_the_sidekicks_permit_no_second_server() -> None:
@@ -161,3 +160,22 @@ def test_one_volume_with_several_writers_does_not_excuse_another() -> None:
         state, c.UpgradeService(id=1, launch=launch(data_volumes=("logs:/logs", *DATA)))
     )
     assert done(state, c.UpgradeService(id=1, launch=launch(data_volumes=("next:/logs",)), abandon_data=True))
+
+
+POSTGRES = launch(image_uuid="docker:postgres:17", data_volumes=("db:/var/lib/postgresql/data",))
+
+
+def test_volume_that_the_files_share_may_be_scaled_and_overlap_in_an_upgrade() -> None:
+    state = settled(database(shared_volumes=("db",), **WRITERS[0]))
+    assert scaled(state, 3).services[1].scale == 3
+    assert done(state, c.UpgradeService(id=1, start_first=True, **WRITERS[0])).services[1].upgrade.start_first
+
+
+@pytest.mark.parametrize("labels", [{}, {VOLUMES_LABEL: "shared"}])
+def test_database_server_is_alone_on_its_data_whatever_the_labels_and_the_files_say(labels: dict[str, str]) -> None:
+    config = replace(POSTGRES, labels=labels)
+    state = settled(database(shared_volumes=("db",), launch=config))
+    assert "corrupts a database" in refusal(state, c.UpdateService(id=1, scale=2))
+    twice = c.CreateService(uuid="twice", stack_id=1, name="twice", scale=2, launch=config)
+    assert "corrupts a database" in refusal(state, twice)
+    assert not done(state, c.UpgradeService(id=1, start_first=True, launch=config)).services[1].upgrade.start_first

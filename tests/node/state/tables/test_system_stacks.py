@@ -139,7 +139,7 @@ def test_another_image_replaces_the_container_also_on_a_drained_host() -> None:
 def test_a_service_ends_with_its_role_or_host_and_leaves_no_folder_in_the_state(command: c.SingleCommand) -> None:
     state = settled(done(running(), command))
     assert not [*living(state), *(row for row in state.services.values() if row.removed is None)]
-    assert not any(host.volumes for host in state.hosts.values())
+    assert not state.volumes
 
 
 def test_a_host_that_the_quorum_needs_is_removed_only_with_consent() -> None:

@@ -26,8 +26,7 @@ from node.capabilities.volumes.plan.backups import (
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, Restore, State, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
-from node.state.resources.volume_limits import AT_LIMIT, MAX_VOLUME_USES
-from node.state.resources.volumes import data_on_host
+from node.state.host_removal import data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, ON_HOST, ON_LABEL, pinned_to
 from node.state.rules.backups import effective_settings, own_settings
 from node.state.secrets import keys_of
@@ -456,14 +455,5 @@ def test_restore_over_the_empty_copy_of_a_global_reader_makes_it_the_home(has_le
     replica.restore(settled(done(state, c.RemoveService(id=2) if has_left else c.DeactivateService(id=2))))
     replica.apply(rescue(dead_host_id=0, volumes=(TaskVolume(title="old", name="old", snapshot="a" * 64),)))
     report(replica, "done")
-    host = replica.state.hosts[2]
-    assert (host.volumes, host.volume_slots) == ((("old", 0),), {})
-
-
-def test_full_host_restores_only_the_volumes_that_it_has() -> None:
-    state, own = with_database().state, replace(DB, snapshot="a" * 64)
-    full = replace(state.hosts[1], volumes=tuple((f"v{each}", 0) for each in range(MAX_VOLUME_USES)))
-    replica = FakeReplica(replace(state, hosts=state.hosts | {1: full}))
-    with pytest.raises(RefusedError, match=AT_LIMIT):
-        replica.apply(task(operation="restore", volumes=(replace(own, name="copy"),)))
-    replica.apply(task(operation="restore", volumes=(own,)))
+    kept = [row.host_id for row in replica.state.volumes.values() if row.name == "old" and not row.is_disposable]
+    assert kept == [2]

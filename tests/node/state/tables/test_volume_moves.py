@@ -6,14 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.volumes.plan.backups import last_backups
 from node.model import Container, RefusedError, State
-from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
+from node.plan.leader.placement.arrival import check_arrival
 from node.state import apply
-from node.state.resources.migration_groups import MAX_GROUP_VOLUMES
+from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, migration_groups_on
 from node.state.tables.volume_moves import MAX_MOVES
 from node.steps import finish
 from tests.fakes.service_world import ServiceWorld
-from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack, with_unconfirmed
+from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack
 from tests.node.state.tables.test_volume_backups import rescue, task, with_database
 
 UUID = "move"
@@ -57,7 +58,7 @@ def refusal(state: State, command: c.AnyCommand) -> str:
 
 def test_volumes_that_share_a_service_move_together() -> None:
     state = on_h1(("aa:/a", "bb:/b"), ("bb:/b", "cc:/c:ro"), ("dd:/d",))
-    found = find_migration_groups(state, state.hosts[1])
+    found = migration_groups_on(state, state.hosts[1])
     assert [(each.volumes, each.service_ids) for each in found] == [(("aa", "bb", "cc"), (1, 2)), (("dd",), (3,))]
     assert "other volumes" in refusal(state, replace(MOVE, volumes=("aa",)))
 
@@ -76,12 +77,12 @@ def test_volumes_that_share_a_service_move_together() -> None:
 )
 def test_what_cannot_start_elsewhere_is_refused(mounts: tuple[str, ...], fields: dict[str, Any], said: str) -> None:
     state = on_h1(mounts, **fields)
-    assert said in refusal(state, replace(MOVE, volumes=find_migration_groups(state, state.hosts[1])[0].volumes))
+    assert said in refusal(state, replace(MOVE, volumes=migration_groups_on(state, state.hosts[1])[0].volumes))
 
 
 def test_scheduler_is_asked_before_anything_stops() -> None:
     state = on_h1(ports=("80:80",))
-    (cargo,) = find_migration_groups(state, state.hosts[1])
+    (cargo,) = migration_groups_on(state, state.hosts[1])
     finish(check_arrival(state, state.hosts[1], state.hosts[2], cargo))
     rival = c.CreateContainer(uuid="rival", environment_id=5, name="rival", launch=launch(ports=("80:80",)))
     state = settled(done(state, rival))
@@ -102,21 +103,23 @@ def test_number_of_a_replica_moves_with_its_data() -> None:
         on_h1(labels={"corral.volumes": "per-host"}), c.Batch(commands=(MOVE, step("copying"), step("stopping")))
     )
     state = done(settled(state), step("done"))
-    assert (state.hosts[1].volume_slots, state.hosts[2].volume_slots) == ({}, {"db": 1})
-
-
-def test_unconfirmed_user_moves_with_its_copy() -> None:
-    state = on_h1(("db:/a",), ())
-    for service_id in (1, 2):  # The first one uses the copy.
-        state = with_unconfirmed(state, "db", service_id, 1)
-    state = done(settled(done(state, c.Batch(commands=(MOVE, step("copying"), step("stopping"))))), step("done"))
-    assert (state.hosts[1].unconfirmed_users, state.hosts[2].unconfirmed_users) == ({}, {"db": (2,)})
+    assert [(row.host_id, row.number, row.is_per_host) for row in state.volumes.values()] == [(2, 1, True)]
 
 
 def test_all_users_of_a_volume_are_recorded_on_its_new_host() -> None:
     state = done(on_h1(("db:/a",), ("db:/b",)), c.Batch(commands=(MOVE, step("copying"), step("stopping"))))
-    target = done(settled(state), step("done")).hosts[2]
-    assert (target.volumes, target.volume_sharers) == ((("db", 2),), {"db": (1,)})
+    volumes = done(settled(state), step("done")).volumes.values()
+    assert [(row.host_id, row.service_ids) for row in volumes] == [(2, (1, 2))]
+
+
+def test_last_backup_moves_with_its_volume() -> None:
+    state = done(on_h1(), c.Batch(commands=(MOVE, step("copying"), step("stopping"))))
+    state = replace(state, volumes={key: replace(row, backed_up_at=7) for key, row in state.volumes.items()})
+    assert finish(last_backups(done(settled(state), step("done")))) == {(2, "db"): 7}
+
+
+def test_move_from_a_dead_host_is_refused_and_names_the_rescue() -> None:
+    assert "`node volume rescue h1 --to h2`" in refusal(done(on_h1(), c.MarkHostDown(id=1, why="")), MOVE)
 
 
 def test_containers_run_on_the_source_again_after_a_failure() -> None:

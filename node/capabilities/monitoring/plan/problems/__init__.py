@@ -12,7 +12,7 @@ from typing import get_args
 
 from msgspec.structs import replace
 
-from node.capabilities.monitoring.plan.problems import cluster, hosts, incidents, migrated, services, shared_data
+from node.capabilities.monitoring.plan.problems import cluster, hosts, incidents, migrated, services
 from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, abbreviate_names
 from node.model import State
 from node.state.confinement import is_accepted
@@ -55,7 +55,6 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         incidents.notices_of_refused_alerts(state, now),
         cluster.notices_of_unscheduled_data(state),
         migrated.problems_of_migrated_rows(state),
-        shared_data.notices_of_shared_data(state),
     ):
         yield
         if each is not None and (each.key not in found or each.since < found[each.key].since):

@@ -21,8 +21,7 @@ from node.model.hosts import HostAlarm
 from node.plan.engine_health import ENGINE_PROBLEM_TEXTS, FULL_DISK, is_engine_responsive
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.plan.tunnel_health import explain_tunnel
-from node.state.host_removal import lost_host_advice
-from node.state.resources.volumes import data_on_host
+from node.state.host_removal import data_on_host, lost_host_advice
 from protocol.ids import NodeId
 
 
@@ -63,7 +62,7 @@ def outage_of(state: State, view: LocalView, host: Host, now: int, *, has_data: 
             return _problem(host, "host-down", severity, what, "`node start` there starts it", since)
         advice = "see whether it runs and has a network"
         if not host.up:  # Otherwise only this node misses it, and may itself be the one that is cut off.
-            advice += f"; {lost_host_advice(state, host, has_data=has_data or bool(host.volumes))}"
+            advice += f"; {lost_host_advice(state, host, has_data=has_data or bool(data_on_host(state, host.id)))}"
         return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
     if is_engine_responsive(host):
         return None

@@ -23,7 +23,7 @@ from node.model.containers import LEAKED_PORT_ADVICE
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
 from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
-from node.state.resources.volumes import has_local_data
+from node.state.resources.volume_needs import has_local_data
 from node.state.rules.affinity import is_global
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import RELAPSE_MS, unhealthy_reason

@@ -19,7 +19,7 @@ from node.commands import (
 from node.model import Container, VolumeOptions
 from node.state import apply
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import SHARED_SETTING, START_FIRST_LABEL
+from node.state.resources.volumes import SHARED_SETTING
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.single_writer import VOLUMES_LABEL
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
@@ -121,7 +121,7 @@ NFS = {"db": VolumeOptions(options={"type": "nfs", "device": ":/db"})}
         (1, {"data_volumes": ("/mnt/nfs/db:/db",)}, False),
         (1, {"data_volumes": ("db:/db",), "volume_options": NFS}, False),
         (1, {"data_volumes": ("/mnt/nfs/db:/db:ro",)}, True),
-        (1, {"data_volumes": ("/mnt/nfs/db:/db",), "labels": {START_FIRST_LABEL: "always"}}, True),
+        (1, {"data_volumes": ("/mnt/nfs/db:/db",), "labels": {"corral.volumes": "shared"}}, True),
         (2, {"data_volumes": ("/mnt/nfs/db:/db",)}, True),
     ],
 )

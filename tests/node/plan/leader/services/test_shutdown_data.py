@@ -16,7 +16,7 @@ from node.plan.leader.rounds import ClusterView
 from node.ports import EngineContainer
 from node.state.jobs import START_ONCE
 from tests.fakes.states import done, launch, resolved, seen_as_wanted
-from tests.node.plan.leader.placement.test_volume_homes import CLOSE, NEWER, OPEN
+from tests.node.plan.leader.placement.test_volumes import CLOSE, NEWER, OPEN
 from tests.node.plan.leader.services.test_lifecycle import live, planned, shop
 
 Commands = tuple[c.SingleCommand, ...]
@@ -87,7 +87,7 @@ def test_slot_stays_with_the_data_of_the_shutdown(commands: Commands) -> None:
     states = history(started(), *commands, saves=True)
     assert running(states[-1]) == [(1, {"/data": "volume-1"})]
     assert {host for state in states for host, _ in running(state)} == {1}, "an empty replacement has served"
-    assert not states[-1].hosts[2].anonymous_volumes
+    assert all(row.host_id != 2 for row in states[-1].volumes.values())
 
 
 @pytest.mark.parametrize("commands", DEPARTURES)

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import LaunchConfig, State, VolumeOptions
+from node.state.host_removal import data_on_host
 from node.state.resources.slot_volumes import MAX_ANONYMOUS
-from node.state.resources.volumes import MOVE_LABEL, SHARED_SETTING, START_FIRST_LABEL, HostData, data_on_host
+from node.state.resources.volumes import MOVE_LABEL, SHARED_SETTING
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.rules.single_writer import VOLUMES_LABEL
 from tests.fakes.states import done, launch, with_service, with_stack
@@ -119,7 +120,7 @@ def test_replica_is_not_placed_beside_its_predecessor_that_is_being_removed() ->
 def test_new_volume_gets_the_number_whose_data_was_deleted() -> None:
     down, up = DOWN_AND_UP
     state = after(numbered_out_of_order(), down, c.ForgetVolume(host_id=3, name="db"))
-    assert state.hosts[3].volume_slots == {}
+    assert sorted(row.host_id for row in state.volumes.values()) == [1, 2]
     assert numbers(after(state, up)) == {2: 1, 3: 2, 1: 3}
 
 
@@ -225,11 +226,11 @@ NEWER = c.UpgradeService(id=1, launch=launch(image_uuid="docker:pg:2"))
 def test_next_container_of_a_slot_gets_its_anonymous_volumes(commands: tuple[c.SingleCommand, ...]) -> None:
     state = after(written(after(shop(scale=1))), CLOSE, *commands)
     assert "without its data in /var/lib/pg (h2, h3)" in (state.services[1].message or "")
-    left = HostData(kind="anonymous", name="a" * 64, path="/var/lib/pg", service_ids=(1,))
-    assert data_on_host(state, 1) == (left,)
+    ((left, *users),) = data_on_host(state, 1)
+    assert (left.kind, left.name, left.path, users) == ("anonymous", "a" * 64, "/var/lib/pg", [(1,), ()])
     state = planned(done(state, OPEN), Random(7))
     assert [(row.host_id, row.anonymous_volumes) for row in live(state)] == [(1, ANONYMOUS)]
-    assert state.hosts[1].anonymous_volumes == ()
+    assert [row.volume_ids for row in live(state)] == [tuple(state.volumes)] == [(left.id,)]
 
 
 def test_slot_with_data_is_filled_before_a_lower_one() -> None:
@@ -261,7 +262,7 @@ def starts_first(state: State) -> bool:
         (DB, False),
         (PG, False),
         (mounting("db:/db:ro", "/etc/localtime:/l", "/cache"), True),
-        (having("db", labels={START_FIRST_LABEL: "always"}), True),
+        (having("db", labels={VOLUMES_LABEL: "shared"}), True),
     ],
 )
 def test_containers_that_write_to_a_volume_stop_first_unless_people_insist(
@@ -280,7 +281,7 @@ def test_data_in_an_anonymous_volume_ends_start_first_before_and_during_an_upgra
 def test_service_that_waits_for_its_data_advises_what_is_safe_first() -> None:
     state = after(shop(scale=1, launch=replace(PG, requested_host_id=3)))
     state = after(done(state, c.RemoveService(id=1)), c.SetHostState(id=3, state="inactive"), replace(AGAIN, launch=PG))
-    assert ": activate it or see docs/concepts/volumes.md" in (state.services[2].message or "")
+    assert ": activate it or let it run on h3" in (state.services[2].message or "")
 
 
 @pytest.mark.parametrize(

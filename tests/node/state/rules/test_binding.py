@@ -7,13 +7,11 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import LaunchConfig, State
-from node.state import apply
-from node.state.protection import is_harmless
-from node.state.resources.migration_groups import after_move, migration_groups_on
-from node.state.resources.volumes import data_on_host
+from node.state.host_removal import data_on_host
+from node.state.resources.migration_groups import migration_groups_on
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL, pinned_to
-from tests.fakes.states import admit, done, launch, with_service
-from tests.node.plan.leader.placement.test_volume_homes import (
+from tests.fakes.states import done, launch, with_service
+from tests.node.plan.leader.placement.test_volumes import (
     AGAIN,
     CLOSE,
     DB,
@@ -25,7 +23,7 @@ from tests.node.plan.leader.placement.test_volume_homes import (
     hosts,
     written,
 )
-from tests.node.plan.leader.services.test_lifecycle import NOW, live, shop
+from tests.node.plan.leader.services.test_lifecycle import live, shop
 from tests.node.plan.leader.services.test_moving import without_h1
 
 GLOBAL = {GLOBAL_LABEL: "true"}
@@ -47,7 +45,8 @@ def global_on_h1(config: LaunchConfig) -> State:
 
 
 def visitor(config: LaunchConfig, host_id: int, **more: Any) -> c.CreateContainer:
-    config = replace(config, requested_host_id=host_id, command=("ls",), **more)
+    """Return a container that gets a separate copy on a host."""
+    config = replace(config, requested_host_id=host_id, command=("ls",), labels=PER_HOST.labels, **more)
     return c.CreateContainer(uuid=f"on{host_id}", environment_id=5, name=f"on{host_id}", launch=config)
 
 
@@ -70,15 +69,15 @@ def test_service_waits_for_its_own_copy_whoever_has_mounted_that_name(config: La
 
 
 @pytest.mark.parametrize("config", [DB, PG])
-@pytest.mark.parametrize(("access", "placed"), [("ro", [1]), ("rw", [])])
+@pytest.mark.parametrize("access", ["ro", "rw"])
 def test_copies_of_a_global_service_attract_nobody_even_after_its_row_is_purged(
-    config: LaunchConfig, access: str, placed: list[int]
+    config: LaunchConfig, access: str
 ) -> None:
     agent = launch(labels=GLOBAL, data_volumes=(f"{config.data_volumes[0]}:{access}",))
     state = with_service(after(shop(scale=1, launch=config)), "agent", launch=agent)
     state = replace(after(state, c.RemoveService(id=1), c.RemoveService(id=2)), services={}, containers={})
     state = after(state, CLOSE, replace(AGAIN, launch=config))
-    assert (hosts(state), hosts(after(state, OPEN))) == ([], placed)
+    assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
 
 
 @pytest.mark.parametrize(
@@ -102,7 +101,7 @@ def test_rollback_to_a_requested_host_does_not_start_without_the_data(config: La
     state = after(state, c.UpgradeService(id=1, launch=config))
     state = after(state if config.data_volumes else written(state), OPEN, visitor(config, 1))
     state = after(state, c.RollBackUpgrade(id=1), REPLACE)
-    assert (hosts_of(state, 1), "is on h2" in str(state.services[1].message)) == ([], True)
+    assert (hosts_of(state, 1), "let it run on h2" in str(state.services[1].message)) == ([], True)
 
 
 def test_service_with_data_per_host_does_not_take_the_record_of_another() -> None:
@@ -111,24 +110,10 @@ def test_service_with_data_per_host_does_not_take_the_record_of_another() -> Non
     assert (hosts(state), hosts(after(state, OPEN))) == ([], [1])
 
 
-def test_scheduler_does_not_guess_between_unclaimed_copies() -> None:
-    state = after(shop(scale=1, launch=DB), c.RemoveService(id=1), visitor(DB, 3))
-    assert "several copies of db (h1, h3)" in str(after(state, AGAIN).services[2].message)
-    assert hosts(after(state, replace(AGAIN, launch=replace(DB, labels=pinned_to("h1", {}))))) == [1, 3]
-
-
-@pytest.mark.parametrize(("old", "new"), [({}, GLOBAL), (GLOBAL, {})])
-def test_service_with_data_asks_before_it_changes_its_mode(old: dict[str, str], new: dict[str, str]) -> None:
-    state = after(shop(scale=1, launch=replace(DB, labels=old)))
-    upgrade = c.UpgradeService(id=1, launch=replace(DB, labels=new))
-    assert "has data in db" in str(apply(state, upgrade, at=NOW).result)
-    done(state, replace(upgrade, abandon_data=True))
-
-
 @pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
 @pytest.mark.parametrize("before", [None, 1])
 @pytest.mark.parametrize("scale", [DOWN, UP])
-def test_upgrade_cannot_request_a_host_without_the_data(
+def test_upgrade_that_requests_a_host_without_the_data_waits(
     config: LaunchConfig, before: int | None, scale: c.UpdateService
 ) -> None:
     def upgrade(host_id: int, **more: Any) -> c.UpgradeService:
@@ -136,16 +121,9 @@ def test_upgrade_cannot_request_a_host_without_the_data(
 
     state = after(shop(scale=1, launch=replace(config, requested_host_id=before)))
     state = after(state if config.data_volumes else written(state), scale)
-    assert "on h1: request that host" in str(apply(state, upgrade(2), at=NOW).result)
-    done(state, upgrade(1))
-    done(state, upgrade(2, labels={"corral.move": "always"}))
-
-
-def test_sharers_are_bookkeeping_that_survives_a_readmission() -> None:
-    before = after(with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1))
-    state = after(before, DOWN, replace(DOWN, id=2))
-    assert is_harmless(before.hosts[1], state.hosts[1])
-    assert [each.service_ids for each in data_on_host(done(state, admit(1)), 1)] == [(1, 2)]
+    assert 2 not in hosts(after(state, upgrade(2), UP))
+    assert hosts_of(after(state, upgrade(1), UP), 1) == [1]
+    assert hosts_of(after(state, DOWN, upgrade(2, labels={"corral.move": "always"}), UP), 1) == [2]
 
 
 def test_upgrade_that_adds_a_mount_does_not_create_another_copy() -> None:
@@ -166,9 +144,10 @@ def test_service_that_had_data_per_host_never_switches_to_the_copy_of_a_former_r
 @pytest.mark.parametrize("config", [PER_HOST, replace(DB, labels=GLOBAL)])
 def test_new_writer_gets_any_of_the_copies_per_host_only_if_none_was_left_behind(config: LaunchConfig) -> None:
     state, writer = after(shop(scale=3, launch=config)), replace(AGAIN, name="other")
+    leave = c.RemoveService(id=1)
     assert len(hosts(after(state, writer))) == 4
-    assert "several copies" in str(after(state, REPLACE, writer).services[2].message)
-    assert len(hosts(after(state, REPLACE, replace(writer, launch=launch(data_volumes=("db:/db:ro",)))))) == 4
+    assert "several copies" in str(after(state, leave, writer).services[2].message)
+    assert len(hosts(after(state, replace(writer, launch=launch(data_volumes=("db:/db:ro",)))))) == 4
 
 
 @pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
@@ -186,7 +165,7 @@ def test_global_service_waits_until_one_of_its_hosts_has_its_data(config: Launch
 @pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
 def test_global_service_keeps_serving_if_an_upgrade_excludes_its_data(config: LaunchConfig) -> None:
     state = after(global_on_h1(config), c.UpgradeService(id=1, launch=replace(config, labels=pinned_to("h3", GLOBAL))))
-    assert (hosts_of(state, 1), "is on h1" in str(state.services[1].message)) == ([1], True)
+    assert (hosts_of(state, 1), state.services[1].is_stuck) == ([1], True)
     assert live(after(state, c.RollBackUpgrade(id=1))) == live(state)
 
 
@@ -237,7 +216,7 @@ def test_global_service_fails_over_to_a_new_host_only_without_data() -> None:
 
 def test_requested_host_is_checked_when_the_first_container_is_placed() -> None:
     state = after(shop(scale=0, launch=replace(DB, requested_host_id=2)), visitor(DB, 1), UP)
-    assert (hosts(state), "db is on h1" in str(state.services[1].message)) == ([1], True)
+    assert (hosts(state), "let it run on h1" in str(state.services[1].message)) == ([1], True)
 
 
 def test_predecessor_does_not_keep_a_service_from_giving_up_its_earlier_copy() -> None:
@@ -252,7 +231,7 @@ def test_predecessor_does_not_keep_a_service_from_giving_up_its_earlier_copy() -
 def test_global_service_that_has_shared_a_copy_does_not_keep_it_from_moving() -> None:
     state = with_service(after(shop(scale=1, launch=DB), DOWN), "agent", launch=replace(DB, labels=ON_LABEL))
     state = after(state, label(1), label(1, "no"))
-    assert [each.service_ids for each in migration_groups_on(state.hosts[1], (), state.services)] == [(1,)]
+    assert [each.service_ids for each in migration_groups_on(state, state.hosts[1])] == [(1,)]
 
 
 def test_replica_does_not_leave_its_anonymous_volume_for_a_requested_host() -> None:
@@ -300,12 +279,6 @@ def test_successor_of_a_global_service_does_not_prefer_the_copy_of_a_visitor(
     assert not hosts_of(after(state, replace(AGAIN, launch=replace(config, labels=labels))), 2)
 
 
-def test_moved_copy_of_a_global_reader_is_still_not_data() -> None:
-    state = after(global_on_h1(launch(data_volumes=("db:/db:ro",))), c.RemoveService(id=1))
-    [group] = migration_groups_on(state.hosts[1], (), state.services)
-    assert after_move(state.hosts[1], state.hosts[2], group, NOW)[1].volume_slots == {"db": -1}
-
-
 @pytest.mark.parametrize("config", [DB, PG])
 @pytest.mark.parametrize("first", [ON_LABEL, {HOST_LABEL: "db=yes"}], ids=["global", "replicated"])
 @pytest.mark.parametrize("other", [None, GLOBAL, PER_HOST.labels], ids=["visitor", "global", "per-host"])
@@ -320,7 +293,9 @@ def test_new_service_does_not_start_without_the_copy_of_an_existing_one(
         state = after(with_service(state, "agent", scale=3, launch=replace(config, labels=other)))
     state = after(state, CLOSE, replace(AGAIN, name="new", launch=replace(config, labels=new)))
     assert not hosts_of(state, max(state.services))
-    assert hosts_of(after(state, OPEN), max(state.services)) == ([1, 2, 3] if new else [1] if other else [])
+    assert hosts_of(after(state, OPEN), max(state.services)) == (
+        [1, 2, 3] if new else [] if other is None and first == ON_LABEL else [1]
+    )
 
 
 @pytest.mark.parametrize("removed", [(), (c.RemoveService(id=1),)])
@@ -366,15 +341,6 @@ def test_service_with_data_per_host_takes_a_written_copy_before_those_of_a_globa
     assert hosts_of(after(state, replace(AGAIN, name="new", launch=PER_HOST)), 3) == [1]
 
 
-@pytest.mark.parametrize(("mount", "access"), [("extra:/extra", "rw"), ("/srv/extra:/extra", "ro")])
-@pytest.mark.parametrize("own", ["db:/db", "db:/db:ro"])
-def test_other_mount_does_not_choose_between_copies(mount: str, access: str, own: str) -> None:
-    state = with_stray_copies(shop(scale=1, launch=DB), DB)
-    state = after(state, visitor(launch(data_volumes=(mount,)), 3), c.RemoveService(id=1))
-    state = after(state, replace(AGAIN, launch=launch(data_volumes=(own, f"{mount}:{access}"))))
-    assert (hosts_of(state, 3), "several copies" in str(state.services[3].message)) == ([], True)
-
-
 @pytest.mark.parametrize("labels", [GLOBAL, {}])
 def test_folder_that_a_service_reads_does_not_keep_it_from_its_own_data(labels: dict[str, str]) -> None:
     state = after(shop(scale=1, launch=launch(data_volumes=(*DB.data_volumes, f"{PG.data_volumes[0]}:ro"))), DOWN)
@@ -390,7 +356,9 @@ def test_readers_of_a_folder_that_a_global_service_writes_everywhere_are_spread(
 @pytest.mark.parametrize("config", [DB, PG])
 @pytest.mark.parametrize("mode", [{}, GLOBAL])
 @pytest.mark.parametrize("change", [UP, DOWN, c.RemoveService(id=1)])
-def test_only_a_pin_chooses_between_copies(config: LaunchConfig, mode: dict[str, str], change: c.SingleCommand) -> None:
+def test_neither_a_rule_nor_a_pin_takes_a_bound_volume_to_a_stray_copy(
+    config: LaunchConfig, mode: dict[str, str], change: c.SingleCommand
+) -> None:
     state = after(with_stray_copies(shop(scale=1, launch=config), config), change, label(2))
-    for labels, expected in ((mode | {HOST_LABEL: "db=yes"}, []), (pinned_to("h2", mode), [2])):
+    for labels, expected in ((mode | {HOST_LABEL: "db=yes"}, []), (pinned_to("h2", mode), [2] if mode else [])):
         assert hosts_of(after(state, replace(AGAIN, name="new", launch=replace(config, labels=labels))), 3) == expected

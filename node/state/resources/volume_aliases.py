@@ -1,0 +1,29 @@
+"""Renames volumes. Docker cannot, so launch configs keep Docker's name, and compose files use the row's `alias`."""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from node.model import RefusedError, Stack, Volume
+from node.model.casing import lowercase
+from node.state.txn import Txn
+
+
+def set_aliases(txn: Txn, environment_id: int, aliases: Mapping[str, str]) -> None:
+    """Rename all copies of the volumes in `aliases`, by Docker's name. Raises RefusedError if a new name is taken."""
+    rows = [row for row in txn.table(Volume).values() if row.environment_id == environment_id]
+    taken = {row.alias or row.name for row in rows if row.name not in aliases and row.state != "unbound"}
+    if both := taken.intersection(aliases.values()):
+        advice = "choose another name, or remove that one with `node volume rm`"
+        raise RefusedError("NotUnique", f"there is a volume {min(both)} already: {advice}", "name")
+    for row in (row for row in rows if row.name in aliases):
+        txn.put(replace(row, alias="" if aliases[row.name] == row.name else aliases[row.name]))
+
+
+def rename_with_stack(txn: Txn, stack: Stack, name: str) -> None:
+    """Rename the volumes that are named after a stack, so that its files find them under its new `name`."""
+    old, new = f"{lowercase(stack.name)}_", f"{lowercase(name)}_"
+    rows = (row for row in txn.table(Volume).values() if row.owner == stack.id and row.kind == "named")
+    titles = {row.name: row.alias or row.name for row in rows}
+    renamed = {key: new + title.removeprefix(old) for key, title in titles.items() if title.startswith(old)}
+    set_aliases(txn, stack.environment_id, renamed)
