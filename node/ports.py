@@ -16,15 +16,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 import msgspec
 
 from node.commands import AnyCommand
-from node.model import (
-    Done,
-    EngineHealth,
-    ImageBuild,
-    LaunchConfig,
-    PortBinding,
-    SecretMount,
-    State,
-)
+from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
 from node.model.local_images import BuildOptions, HostImages, LocalImage
 from protocol.ids import Index, NodeId, Term
 
@@ -225,6 +217,17 @@ class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
     """For an anonymous volume, its last container and mount path, such as `shop_db_1:/data`."""
 
 
+class DataFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """What a host sees in a volume or folder. Empty folders and `lost+found` are no files."""
+
+    inode: int
+    """That of its folder; 0 if the host cannot look into it, as into a volume of a plugin or a network file system."""
+    has_files: bool
+    """True also if that cannot be told."""
+    is_written: bool | None
+    """Whether it has other files than a project has delivered to it; None if that cannot be told now."""
+
+
 class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True):
     """A container that Docker Compose has created."""
 
@@ -304,6 +307,7 @@ EngineErrorCode = Literal[
     "invalid",
     "spoiled",
     "no-program",
+    "missing-data",
     "failed",
 ]
 """The kind of an EngineError, by which callers decide how to react.
@@ -317,6 +321,7 @@ EngineErrorCode = Literal[
 - `invalid`: the request cannot be carried out as given.
 - `spoiled`: the engine keeps remains of an earlier run, and cannot start this container again.
 - `no-program`: the container's command is missing from the image, or cannot be run.
+- `missing-data`: a volume or folder that must exist is not there (node.plan.host.missing_data).
 - `failed`: any other error.
 """
 NO_PROGRAM = 127
@@ -489,8 +494,11 @@ class Engine(Protocol):
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         """Return all volumes, also those of others, without sizes."""
 
+    async def inspect_data(self, name: str) -> DataFacts | None:
+        """Look into a volume or folder; None if it does not exist. Fails after some seconds if its disk hangs."""
+
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
-        """Return those of the absolute `paths` that exist on the engine's host, and whether each has any content."""
+        """Return those of the absolute `paths` that exist on the engine's host, and whether each has any file."""
 
     async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
         """Return those of the volumes `names` that are known to have no files; never one with a driver or options."""

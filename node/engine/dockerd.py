@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 from typing import Any
+from weakref import WeakValueDictionary
 
 import docker
 import docker.errors
@@ -25,6 +26,7 @@ from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonym
 from node.engine.cgroups import Cgroups
 from node.engine.client import DEFAULT_URL, fetch_version, new_client
 from node.engine.creating import create_container
+from node.engine.data_facts import DataInspector
 from node.engine.data_folders import find_folders, measure_fullest
 from node.engine.errors import engine_error
 from node.engine.foreign_containers import find_foreign_writer, list_compose_containers
@@ -61,6 +63,7 @@ from node.ports import (
     ContainerNetwork,
     ContainerSpec,
     CopyMode,
+    DataFacts,
     DiskSpace,
     EngineContainer,
     EngineError,
@@ -97,6 +100,8 @@ RECONNECT_AFTER = 1.0
 """Seconds before Docker's event stream is opened again after it has ended."""
 VOLUME_POLL_INTERVAL = 1.0
 """Seconds between two scans of unwritten anonymous volumes; longer if scanning takes over 5 % of the time."""
+INSPECT_TIMEOUT = 10.0
+"""Seconds after which a look into a volume or folder fails."""
 OPEN_TIMEOUT = 5.0
 """Seconds to wait for a response on a new connection; systemd accepts connections while it restarts Docker."""
 
@@ -159,6 +164,9 @@ class DockerEngine:
         """For registries: one that hangs must not take the threads of other calls."""
         self._folder_searches = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For searches of folders, which hang on a network file system whose server is away."""
+        self._inspector = DataInspector(host_root)
+        self._inspections = WeakValueDictionary[str, trio.CapacityLimiter]()
+        """One thread for each volume or folder, so that a hanging one delays no other."""
         self._stop_records = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For the records of stopped jobs: a hanging data disk must not take the threads that a fence needs."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
@@ -457,13 +465,20 @@ class DockerEngine:
         """List all volumes."""
         return await self._call(lambda client: list_volumes(client, self._cluster_id, self._contents.kept()))
 
+    async def inspect_data(self, name: str) -> DataFacts | None:
+        """Look into a volume or folder in the host's file system."""
+        limiter = self._inspections.setdefault(name, trio.CapacityLimiter(1))
+        with trio.move_on_after(INSPECT_TIMEOUT):
+            return await self._call(lambda client: self._inspector.inspect(client, name), limiter=limiter)
+        raise EngineError("failed", f"the file system of {name} does not answer: check that disk or network share")
+
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Look for paths in the host's file system."""
-        return await self._call(lambda client: find_bind_sources(paths, self._host_root), limiter=self._folder_searches)
+        return await self._call(lambda client: find_bind_sources(paths, self._inspector), limiter=self._folder_searches)
 
     async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
         """Look into the volumes' folders in the host's file system."""
-        return await self._call(lambda client: find_empty_volumes(client, names, self._host_root))
+        return await self._call(lambda client: find_empty_volumes(client, names, self._inspector))
 
     async def find_image_volumes(self, image: str) -> Sequence[str] | None:
         """Read the volumes from the image's configuration."""

@@ -34,6 +34,7 @@ from node.ports import (
     ComposeContainer,
     ContainerNetwork,
     ContainerSpec,
+    DataFacts,
     DiskSpace,
     EngineContainer,
     EngineError,
@@ -53,6 +54,7 @@ from node.ports import (
 )
 from node.state.jobs import runs_once
 from node.state.resources.slot_volumes import limit_anonymous_volumes, untracked_volume_error
+from node.state.resources.volumes import is_folder, mounts_with_targets
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
@@ -113,9 +115,12 @@ class MemoryEngine:
     named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
     """The named volumes, and the anonymous ones that have outlived a container."""
     volumes: dict[str, set[str]] = field(default_factory=dict)
-    """The paths of the files written to each anonymous volume or volume moved from another host, by volume name."""
+    """The paths of the files written to each volume, by volume name."""
     folders: dict[str, bool] = field(default_factory=dict)
-    """The paths that exist on the host, and whether each has any content."""
+    """The paths that exist on the host, and whether each has any file."""
+    inodes: dict[str, int] = field(default_factory=dict)
+    """The inodes of the volumes and folders that were inspected. One that is created again gets another."""
+    _inode_numbers: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
     image_volumes: dict[str, list[str]] = field(default_factory=dict)
     """The paths that `find_image_volumes` reports, by image. Containers get no volumes from them."""
     compose_containers: list[ComposeContainer] = field(default_factory=list)
@@ -268,8 +273,9 @@ class MemoryEngine:
             finished=None,
             stop_timeout=spec.launch.stop_timeout,
         )
-        for name in spec.launch.named_volumes:
-            self.named_volumes.setdefault(name, EngineVolume(name, name not in spec.launch.volume_options, 0))
+        for name in (each for each in spec.launch.named_volumes if each not in self.named_volumes):
+            self.named_volumes[name] = EngineVolume(name, name not in spec.launch.volume_options, 0)
+            self.inodes.pop(name, None)
         self._put(external_id, _MemoryContainer(spec, seen, mounts))
         return external_id
 
@@ -288,10 +294,14 @@ class MemoryEngine:
         return mounts
 
     def touch(self, external_id: str, file: str) -> None:
-        """Write a file, as a container would; only its anonymous volumes keep it."""
-        for path, name in self._find(external_id).mounts.items():
-            if file.startswith(f"{path}/"):
-                self.volumes[name].add(file)
+        """Write a file, as a container would; only its volumes and folders keep it."""
+        writer = self._find(external_id)
+        named = {path: name for name, path, writes in mounts_with_targets(writer.spec.launch.data_volumes) if writes}
+        for name in (name for path, name in {**writer.mounts, **named}.items() if file.startswith(f"{path}/")):
+            if is_folder(name):
+                self.folders[name] = True
+            else:
+                self.volumes.setdefault(name, set()).add(file)
         for each, held in list(self._held.items()):
             self._put(each, held)
 
@@ -308,6 +318,10 @@ class MemoryEngine:
             if seen.uuid not in self.secrets:
                 raise EngineError("invalid", "bind source path does not exist")
             seen = msgspec.structs.replace(seen, secrets_version=self.secrets[seen.uuid].version)
+        for name, _, _ in mounts_with_targets(held.spec.launch.data_volumes):
+            if is_folder(name) and name not in self.folders:
+                self.folders[name] = False
+                self.inodes.pop(name, None)
         self._put(external_id, replace(held, seen=seen))
         if (command := held.spec.launch.command) and command[0] == "touch":
             self.touch(external_id, command[-1])
@@ -335,6 +349,16 @@ class MemoryEngine:
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         await self._reach()
         return tuple(msgspec.structs.replace(each, size_bytes=None) for each in self.named_volumes.values())
+
+    async def inspect_data(self, name: str) -> DataFacts | None:
+        await self._reach()
+        if name not in self.folders and name not in self.named_volumes and name not in self.volumes:
+            return None
+        has_size = name in self.named_volumes and self.named_volumes[name].size_bytes != 0
+        has_files = has_size or bool(self.folders.get(name) or self.volumes.get(name))
+        if name not in self.inodes:
+            self.inodes[name] = next(self._inode_numbers)
+        return DataFacts(inode=self.inodes[name], has_files=has_files, is_written=has_files)
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         await self._reach()
@@ -374,6 +398,7 @@ class MemoryEngine:
             raise EngineError("failed", f"remove {name}: volume is in use")
         self.named_volumes.pop(name, None)
         self.volumes.pop(name, None)
+        self.inodes.pop(name, None)
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
         await self._reach()

@@ -4,18 +4,15 @@ A volume is never modified, and is removed only at a user's request.  Messages n
 contain passwords.
 """
 
-import errno
-import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import docker
 import docker.errors
 
-from node.installation.container import on_host
+from node.engine.data_facts import DataInspector
 from node.model import LaunchConfig, VolumeOptions
 from node.ports import EngineError, EngineVolume
 
@@ -91,37 +88,19 @@ def list_volumes(client: docker.APIClient, cluster_id: str, kept: Mapping[str, s
     )
 
 
-def find_empty_volumes(client: docker.APIClient, names: Collection[str], host_root: Path) -> set[str]:
-    """Return those of the volumes `names` whose folders exist and are empty; see `find_bind_sources` for `host_root`.
+def find_empty_volumes(client: docker.APIClient, names: Collection[str], inspector: DataInspector) -> set[str]:
+    """Return those of the volumes `names` whose folders exist and have no files.
 
     A volume with a driver or options is left out, since its folder is empty whenever it is not mounted.
     """
     listed = (each for each in client.volumes()["Volumes"] or () if each["Name"] in names)
     plain = {each["Mountpoint"]: each["Name"] for each in listed if not _may_expose_host_path(each)}
-    return {plain[path] for path, has_content in find_bind_sources(plain, host_root).items() if not has_content}
+    return {plain[path] for path, has_files in find_bind_sources(plain, inspector).items() if not has_files}
 
 
-def find_bind_sources(paths: Iterable[str], host_root: Path) -> dict[str, bool]:
-    """Return those of the host's `paths` that exist, and whether each has any content.
-
-    `host_root` is where this process sees the host's files. A freshly formatted disk counts as empty, and a folder that
-    cannot be read does not.
-    """
-    found = {}
-    for path in paths:
-        try:
-            found[path] = _has_content(on_host(path, host_root))
-        except OSError as error:
-            if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG):
-                found[path] = True
-    return found
-
-
-def _has_content(path: Path) -> bool:
-    if not path.is_dir():
-        return path.stat().st_size > 0
-    with os.scandir(path) as entries:
-        return any(each.name != "lost+found" for each in entries)
+def find_bind_sources(paths: Iterable[str], inspector: DataInspector) -> dict[str, bool]:
+    """Return those of the host's `paths` that exist, and whether each has any file."""
+    return {path: found.has_files for path in paths if (found := inspector.inspect_folder(path))}
 
 
 def measure_volumes(client: docker.APIClient) -> dict[str, int]:

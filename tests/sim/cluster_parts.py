@@ -22,6 +22,7 @@ from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHan
 from node.ports import (
     ComposeContainer,
     ContainerSpec,
+    DataFacts,
     DiskSpace,
     EngineContainer,
     EngineError,
@@ -177,6 +178,9 @@ class SimEngine:
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         return await self.memory.list_volumes()
+
+    async def inspect_data(self, name: str) -> DataFacts | None:
+        return await self.memory.inspect_data(name)
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         return await self.memory.find_folders(paths)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from node.engine.inspecting import NAME_LABEL
 from node.model import PortBinding
-from node.ports import USES_LABEL, ContainerSpec, Engine, EngineContainer, EngineError, EngineVolume
+from node.ports import USES_LABEL, ContainerSpec, DataFacts, Engine, EngineContainer, EngineError, EngineVolume
 from node.state.jobs import START_ONCE
 from node.state.resources.slot_volumes import MAX_ANONYMOUS
 from node.state.resources.volumes import MOVE_LABEL
@@ -106,6 +106,26 @@ class EngineContract:
         assert await run_and_remove("/elsewhere", anonymous_volumes=written) == written
         assert EngineVolume(written["/data"], is_own=True, left_by="box:/data") in await engine.list_volumes()
         await engine.remove_volume(written["/data"])
+
+    @pytest.mark.parametrize("prefix", ["", "/run/media/"])
+    async def test_data_is_absent_then_empty_then_written(self, engine: Engine, image: str, prefix: str) -> None:
+        async def run(file: str) -> DataFacts:
+            said = {"data_volumes": (f"{name}:/data",), "command": ("touch", file)}
+            await engine.start(external_id := await engine.create(self.spec(image, said=said)))
+            await engine.stop(external_id, 10)
+            await engine.remove(external_id)
+            found = await engine.inspect_data(name)
+            assert found is not None
+            return found
+
+        name = f"{prefix}contract-{uuid4().hex[:8]}"
+        assert [await engine.inspect_data(name) for _ in range(2)] == [None, None]
+        empty = await run("/elsewhere")
+        assert (empty.inode > 0, empty.has_files, empty.is_written) == (True, False, False)
+        assert await run("/data/row") == DataFacts(inode=empty.inode, has_files=True, is_written=True)
+        if not prefix:
+            await engine.remove_volume(name)
+            assert await engine.inspect_data(name) is None
 
     async def test_anonymous_volume_that_a_successor_would_not_get_is_refused(self, engine: Engine, image: str) -> None:
         most = tuple(f"/data{each}" for each in range(MAX_ANONYMOUS))
