@@ -132,6 +132,7 @@ class Node:
             Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng, host.streams.open).part,
             ImagePuller(me, consensus, engine, seal_private=base.seal_private, fetch=host.images.fetch).part,
             host.manual_builds.part,
+            host.contents.part,
             *(each.part for each in (host.images, host.names, host.balancers, host.reporter, host.orchestrator)),
         ]
 

@@ -11,6 +11,7 @@ from node.capabilities.images.local_images import LocalImages
 from node.capabilities.images.manual_builds import ManualBuildFinder
 from node.capabilities.orchestrators.part import FOLDER, Orchestrator
 from node.capabilities.volumes.backups.quiescing import Quiescer
+from node.capabilities.volumes.contents import ContentWatch
 from node.capabilities.volumes.mover import VolumeMover
 from node.config import VERSION
 from node.host.agent import Agent
@@ -43,6 +44,8 @@ class HostParts:
         self.quiescer = self._make_quiescer()
         """Pauses or stops containers while their volumes are backed up or restored."""
         self.agent: Agent = self._make_agent()
+        self.contents = ContentWatch(me, consensus, adapters.engine)
+        """Reports which of this host's volumes hold data."""
         self.names: ZoneFeeder = self._make_names(options, feed)
         """Keeps the records of this host's DNS server up to date."""
         self.reporter = HostReporter(

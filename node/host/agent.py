@@ -22,6 +22,7 @@ from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
 from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
 from node.capabilities.volumes.backups.quiescing import Quiescer
+from node.capabilities.volumes.contents import check_data, report_inodes
 from node.capabilities.volumes.foreign import check_foreign_volumes
 from node.commands import Observation, ReportContainers, ReportHost
 from node.consensus.driver import Consensus
@@ -424,37 +425,44 @@ class Agent:
             await trio.sleep(action.after)
             if self._counters is not None:
                 await self._counters.wait_drained(self._consensus.state, action.key, action.timeout)
+        inodes: Mapping[int, int] = {}
+        try:
+            if isinstance(action, Launch):  # Outside the limit on parallel steps, since a disk may hang.
+                inodes = await check_data(self._engine, action.required_data)
+            result = await self._execute(action)
+        except EngineError as error:
+            level = logging.DEBUG if has_fallback(self._memory, action, error.code) else logging.WARNING
+            log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
+            self._memory = note_failed(self._memory, action, error.code, str(error), self._now_ms())
+        except Exception as error:
+            # For example a full disk: this container has to wait, and the daemon goes on.
+            log.exception("%s; %s failed", action.why, type(action).__name__.lower())
+            self._memory = note_failed(self._memory, action, "failed", describe_error(error), self._now_ms())
+        else:
+            self._memory = note_done(self._memory, action, result)
+        finally:
+            self._pulls.pop(action.key, None)
+        self.wakeup.set()
+        await report_inodes(self._consensus, self._me, inodes)
+
+    async def _execute(self, action: AnyAction) -> StepResult:
         # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
         is_slow = isinstance(action, Pull | Resolve) or not counts_toward_limit(action)
         before_start = self._guard.prepare_start if self._guard else None
         async with nullcontext() if is_slow else self._limit:
-            result = None
-            try:
-                with trio.CancelScope() as scope:
-                    if isinstance(action, Pull):
-                        self._pulls[action.key] = scope
-                    if isinstance(action, Create) and action.spec.is_confined:
-                        await self._check_foreign_volumes(action.spec.launch.named_volumes)
-                    if isinstance(action, Launch) and action.exclusive_volumes:
-                        await self._check_no_foreign_writer(action)
-                    if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
-                        await self._balancers.prepare(action.key)
-                    result = await execute_action(
-                        self._engine, self._with_key(action), self._seal_private, self._fetch, before_start
-                    )
-            except EngineError as error:
-                level = logging.DEBUG if has_fallback(self._memory, action, error.code) else logging.WARNING
-                log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
-                self._memory = note_failed(self._memory, action, error.code, str(error), self._now_ms())
-            except Exception as error:
-                # For example a full disk: this container has to wait, and the daemon goes on.
-                log.exception("%s; %s failed", action.why, type(action).__name__.lower())
-                self._memory = note_failed(self._memory, action, "failed", describe_error(error), self._now_ms())
-            else:
-                self._memory = note_done(self._memory, action, result)
-            finally:
-                self._pulls.pop(action.key, None)
-        self.wakeup.set()
+            with trio.CancelScope() as scope:
+                if isinstance(action, Pull):
+                    self._pulls[action.key] = scope
+                if isinstance(action, Create) and action.spec.is_confined:
+                    await self._check_foreign_volumes(action.spec.launch.named_volumes)
+                if isinstance(action, Launch) and action.exclusive_volumes:
+                    await self._check_no_foreign_writer(action)
+                if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
+                    await self._balancers.prepare(action.key)
+                return await execute_action(
+                    self._engine, self._with_key(action), self._seal_private, self._fetch, before_start
+                )
+        return None
 
     async def _check_foreign_volumes(self, volumes: Iterable[str]) -> None:
         state = self._consensus.state

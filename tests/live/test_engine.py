@@ -13,13 +13,15 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from node.capabilities.volumes.contents import check_data
 from node.commands import CreateContainer, ReportHost
 from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
 from node.engine.project_mounts import _decrypt
 from node.engine.volume_files import DockerVolumeFiles
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
+from node.plan.host.missing_data import RequiredData
 from node.plan.host.spec import CLUSTER_LABEL, OVERLAY_NETWORK, render_spec
-from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
+from node.ports import ContainerSpec, DataFacts, Engine, EngineError, NetworkSpec
 from node.runtime.untrusted_files import HEAD_BYTES
 from node.state.jobs import START_ONCE
 from node.state.resources.addresses import gateway_of
@@ -30,6 +32,7 @@ from tests.live.engine_lab import ENGINES, client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
 from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
 from tests.node.engine.streams_contract import read_log
+from tests.node.plan.host.test_missing_data import volume
 from tests.node.plan.leader.services.test_lifecycle import planned
 from tests.tiers import variants
 
@@ -461,6 +464,29 @@ async def test_only_a_plain_volume_without_files_is_empty(engine: DockerEngine, 
     async with running(engine, {"data_volumes": ("blank:/blank", "written:/data")}) as made:
         docker(lab, "exec", made, "touch", "/data/file")
     assert await engine.find_empty_volumes({"blank", "written", "unmounted", "missing"}) == {"blank"}
+
+
+async def test_bound_volume_is_inspected_at_its_device_and_a_remote_one_not_at_all(
+    engine: DockerEngine, lab: Lab
+) -> None:
+    docker(lab, "volume", "create", "-o", "type=none", "-o", "o=bind", "-o", "device=/run/bound", "bound")
+    docker(lab, "volume", "create", "-o", "type=nfs", "-o", "device=:/never-mounted", "remote")
+    assert await engine.inspect_data("bound") is None
+    lab.exec("h1", ["sh", "-c", "mkdir /run/bound; touch /run/bound/row"])
+    assert await engine.inspect_data("bound") == await engine.inspect_data("/run/bound") is not None
+    assert await engine.inspect_data("remote") == DataFacts(inode=0, has_files=True, is_written=None)
+
+
+async def test_unmounted_disk_counts_as_missing_and_an_emptied_one_does_not(engine: DockerEngine, lab: Lab) -> None:
+    lab.exec("h1", ["sh", "-ec", "cd /run; mkdir disk mounted; touch disk/row; mount --bind disk mounted"])
+    found = await engine.inspect_data("/run/mounted")
+    assert found is not None
+    required = [RequiredData("/run/mounted", "it is gone", volume("/run/mounted", content="data", inode=found.inode))]
+    lab.exec("h1", ["rm", "/run/mounted/row"])
+    assert await check_data(engine, required) == {}
+    lab.exec("h1", ["umount", "/run/mounted"])
+    with pytest.raises(EngineError, match="it is gone"):
+        await check_data(engine, required)
 
 
 async def test_volume_that_was_made_with_docker_is_not_the_clusters(engine: DockerEngine, lab: Lab) -> None:

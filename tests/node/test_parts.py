@@ -45,6 +45,7 @@ from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.self_upgrade.fallback import UpgradeFallback
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.part import VolumeBackups
+from node.capabilities.volumes.contents import ContentWatch
 from node.capabilities.volumes.inventory import VolumeInventory
 from node.capabilities.volumes.mover import VolumeMover
 from node.commands import (
@@ -136,6 +137,7 @@ from tests.node.capabilities.orchestrators.test_part import READY, KeptHost
 from tests.node.capabilities.self_upgrade import test_upgrader
 from tests.node.capabilities.state_backups.test_part import BackingUp
 from tests.node.capabilities.state_backups.test_restore import after_restore
+from tests.node.capabilities.volumes.test_contents import VolumeReplica
 from tests.node.consensus.test_quota_watch import crowded
 from tests.node.host import host_parts
 from tests.node.host.test_agent import SharedEngine, until
@@ -146,6 +148,7 @@ from tests.node.network.names.test_zone_feeder import METADATA, FakeServer
 from tests.node.network.overlay.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
+from tests.node.plan.host.test_missing_data import volume
 from tests.node.plan.host.test_overlay import bare_host
 from tests.node.plan.leader.test_self_upgrade import START as UPGRADE
 from tests.node.state.tables import test_health, test_volume_backups as test_volume_tasks, test_volume_moves
@@ -330,6 +333,17 @@ async def second_server_raises_an_alarm(folder: Path) -> None:
         await until(lambda: "old and r-shop_db_1" in "".join(watch.part.alarms()), seconds=60)
         engine.second_servers = ()
         await until(lambda: not watch.part.alarms(), seconds=60)
+
+
+async def written_volume_is_reported(folder: Path) -> None:
+    fault, replica = Fault(), VolumeReplica(volume("db"))
+    engine = MemoryEngine(now_ms, volumes={"db": set()})
+    async with supervised(
+        "volume contents", ContentWatch(node_id(1), replica, fault.within(engine, "inspect_data")).run
+    ):
+        await strike(fault)
+        engine.volumes["db"].add("row")
+        await until(lambda: replica.state.volumes[1].content == "data")
 
 
 async def usage_is_kept(folder: Path) -> None:
@@ -957,6 +971,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "domain certificates": domain_is_given_a_certificate,
     "local images": local_images_are_looked_at,
     "volumes": volumes_are_measured,
+    "volume contents": written_volume_is_reported,
     "volume mover": rest_of_a_move_is_deleted,
     "state backups": backup_is_made,
     "restored hosts": host_of_a_backup_learns_where_its_leader_is,

@@ -17,6 +17,7 @@ import trio
 
 from node.capabilities.images.builds import Fetch, name_of, pull_image
 from node.capabilities.images.puller import PullerReplica
+from node.capabilities.volumes.contents import check_data
 from node.commands import ReleaseVolumes, ReportVolumeMove
 from node.model import UNRESOLVED, Hold, Host, RefusedError, VolumeMove, host_of_node
 from node.parts import Part
@@ -25,6 +26,7 @@ from node.peers.stream_messages import Ended, ExecOutput, Input, ReceiveVolumes,
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import pull_login
+from node.plan.host.missing_data import required_on_host
 from node.plan.leader.placement.arrival import check_arrival
 from node.ports import OUT, CopyPass, Engine, EngineError, Unavailable, VolumeCopier
 from node.runtime.error_groups import first_error
@@ -168,6 +170,7 @@ class VolumeMover:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._report_progress, move)
             await self._check(host.id, move)
+            await check_data(self.engine, required_on_host(self.replica.state, host.id, move.volumes))
             before = inf
             for _ in range(MAX_PASSES):
                 began = trio.current_time()

@@ -38,6 +38,7 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.host.interrupted import describe_exit, without_interrupted
 from node.plan.host.logins import login_warning, pull_login, spares_host_login
+from node.plan.host.missing_data import required_by
 from node.plan.host.names import resolv_conf_of
 from node.plan.host.recreating import can_escape_isolation, has_unrecorded_volumes
 from node.plan.host.secret_files import HostSecrets
@@ -196,7 +197,7 @@ def host_steps(
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
-                slots.note(row, actions.take(stop_delays.delay(_with_exclusive_volumes(step, row, mounts), row, now)))
+                slots.note(row, actions.take(stop_delays.delay(_with_data_checks(step, row, state, mounts), row, now)))
             seen = _status_of(state, host, row, there, attempt, problems or {})
             seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_wait)
         except Exception as error:
@@ -599,16 +600,19 @@ def _with_balancer(step: AnyAction | _Wait | None, row: Container, state: State)
     return replace(step, is_balancer=True) if isinstance(step, Launch) and runs_haproxy(row, state) else step
 
 
-def _with_exclusive_volumes(
-    step: AnyAction | _Wait | None, row: Container, mounts: InheritedMounts
+def _with_data_checks(
+    step: AnyAction | _Wait | None, row: Container, state: State, mounts: InheritedMounts
 ) -> AnyAction | _Wait | None:
-    """Name the volumes and folders that must have no foreign writer, in a way that never costs a running container.
+    """Name the data that must exist, and that which must have no foreign writer. Neither costs a running container.
 
-    A restart is exempt. A creation without a start is not, so that an upgrade fails before the old container stops.
+    A restart is exempt from the latter. A creation without a start is not, so that an upgrade fails before the old
+    container stops.
     """
-    if isinstance(step, Create | Start) and (names := exclusive_volumes(mounts.effective(row).launch)):
-        return replace(step, exclusive_volumes=names)
-    return step
+    if not isinstance(step, Launch):
+        return step
+    row = mounts.effective(row)
+    exclusive = () if isinstance(step, Restart) else exclusive_volumes(row.launch)
+    return replace(step, exclusive_volumes=exclusive, required_data=required_by(state, row))
 
 
 def _renew_secrets(row: Container, there: EngineContainer, attempt: Attempt, version: int) -> AnyAction | None:
@@ -738,13 +742,12 @@ def observe(
         message = f"unhealthy: {output or f'{check} fails'}"
     has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
     exit_code = there.exit_code if there.status == "exited" else None
-    message = (message or warning or "").replace(UNTRACKED_VOLUME_WARNING, "…")  # A container must not imitate that.
     untracked = UNTRACKED_VOLUME_WARNING if there.has_untracked_volumes and not may_lose_data(row.launch) else None
     return ContainerStatus(
         status="error" if has_failed else there.status,
         external_id=there.external_id,
         exit_code=NO_PROGRAM if has_failed and attempt.error_code == "no-program" else exit_code,
-        message="; ".join(filter(None, (message, there.warning[:MAX_MESSAGE], untracked))) or None,
+        message="; ".join(filter(None, (message or warning, there.warning[:MAX_MESSAGE], untracked))) or None,
         started=there.started,
         starts=count_starts(row, there),
         paused=there.is_paused,

@@ -14,6 +14,7 @@ from node.model import ContainerStatus, ImageBuild
 from node.model.containers import QuiesceReason
 from node.model.timing import backoff
 from node.plan.host.logins import SealedLogin
+from node.plan.host.missing_data import RequiredData
 from node.plan.host.secret_files import SealedFiles
 from node.plan.leader.builder import MAX_MESSAGE
 from node.ports import ContainerSpec, EngineContainer, EngineErrorCode
@@ -25,6 +26,8 @@ STOP_TIMEOUT = 10.0
 FIRST_RETRY_MS = 1_000
 LAST_RETRY_MS = 60_000
 """The upper limit of the retry delay."""
+MISSING_DATA_RETRY_MS = 10_000
+"""The same limit while data is missing: the look is cheap, and somebody is waiting for the start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,6 +83,8 @@ class Launch(AgentStep):
     """Whether the container is a load balancer, which also needs HAProxy's files before it starts."""
     exclusive_volumes: tuple[str, ...] = ()
     """The step fails while a container that the cluster does not manage writes to one of these volumes or folders."""
+    required_data: tuple[RequiredData, ...] = ()
+    """The step fails, before it changes anything, while one of these is missing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -345,7 +350,7 @@ def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, m
         before,
         failed=type(action),
         failures=failures,
-        retry_at=now + backoff_ms(failures),
+        retry_at=now + min(backoff_ms(failures), MISSING_DATA_RETRY_MS if code == "missing-data" else LAST_RETRY_MS),
         error=message[:MAX_MESSAGE],
         error_code=code,
         login=action.login if isinstance(action, Pull) else None,

@@ -11,6 +11,7 @@ import msgspec
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, LaunchConfig, PortBinding, State
 from node.plan.host.isolation import has_only_internal_networks
+from node.plan.host.missing_data import without_no_create
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
 from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns
@@ -92,6 +93,7 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     launch = container.launch
     changed: dict[str, Any] = {"labels": {**launch.labels, **render_labels(container, state)}}
     changed["hostname"] = hostname_of(container)
+    changed["data_volumes"] = tuple(map(without_no_create, launch.data_volumes))
     if uses_cluster_dns(launch):
         # Its resolv.conf names the cluster's DNS server and contains the search suffixes.
         # On the overlay, Docker's embedded resolver (127.0.0.11) forwards to `dns`, from the container's own address.

@@ -30,11 +30,13 @@ from node.capabilities.volumes.backups.restic import (
     read_listing,
 )
 from node.capabilities.volumes.backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
+from node.capabilities.volumes.contents import check_data
 from node.capabilities.volumes.foreign import check_foreign_volumes
 from node.capabilities.volumes.plan.backups import safest_mode, volumes_of_other_schedules
 from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, uncommitted_backups
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, LOCKED, REPLACING
+from node.plan.host.missing_data import required_on_host
 from node.ports import EngineError, Offload, StreamingEngine, Unavailable, VolumeFiles
 from node.runtime.slices import in_slices
 from node.sizes import render_size
@@ -221,6 +223,8 @@ class VolumeTaskRun:
             self._locked_until = -inf
 
     async def _back_up(self) -> None:
+        names = {each.name for each in self.task.volumes}
+        await check_data(self.engine, required_on_host(self.state, self.task.host_id, names))
         places = {each: await self.offload(self.files.locate, each.name) for each in self.task.volumes}
         self._in_other_schedules = await in_slices(volumes_of_other_schedules(self.state, self.task))
         await self._find_earlier_snapshots()

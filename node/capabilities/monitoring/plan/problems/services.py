@@ -21,6 +21,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
 from node.model import Container, Service, Stack, State
 from node.model.containers import LEAKED_PORT_ADVICE
 from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
+from node.plan.host.missing_data import DATA_IS_MISSING
 from node.plan.leader.services.job_runs import next_run_at
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.resources.volume_needs import has_local_data
@@ -49,7 +50,7 @@ class ServiceTally:
     unready: set[str] = field(default_factory=set)
     """The ids in `units` with a container that is neither healthy nor successfully completed."""
     failing: Container | None = None
-    """The first container that fails for a reason of its own."""
+    """The first container that fails for a reason of its own, or one whose data is missing."""
     unknown: Container | None = None
     """The first container whose host or Docker does not respond."""
     restarted: Container | None = None
@@ -105,11 +106,27 @@ def take_census(state: State, view: LocalView, now: int) -> Generator[None, None
             tally.unready.add(row.deployment_unit)
         if condition == "unknown":
             tally.unknown = tally.unknown or row
-        elif condition in TROUBLES or (condition == "changing" and now - (row.since or now) > SLOW_MS):
-            tally.failing = tally.failing or row
+        elif _is_failing(row, condition, now):
+            tally.failing = row if _lacks_data(row) else tally.failing or row
         elif condition == "ok" and row.seen.starts > row.restarts_wanted + 2:
             tally.restarted = row
     return census
+
+
+def _is_failing(row: Container, condition: Condition, now: int) -> bool:
+    is_slow = condition == "changing" and now - (row.since or now) > SLOW_MS
+    return condition in TROUBLES or is_slow or _lacks_data(row)
+
+
+def _lacks_data(row: Container) -> bool:
+    """Whether a container's host refuses to start it because its data is missing."""
+    return row.seen.step_failed and (row.seen.message or "").startswith(DATA_IS_MISSING)
+
+
+def _split_advice(text: str) -> tuple[str, str]:
+    """Split the message about missing data into what is wrong and what to try."""
+    what, _, advice = text.rpartition(": ")
+    return what, advice
 
 
 def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
@@ -119,17 +136,21 @@ def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
     # One that Docker is about to start again counts as running.
     is_looping = seen.status == "running" and (seen.finished or 0) > (seen.started or 0) and condition != "unknown"
     is_failing = is_looping or (condition in ("failed", "unhealthy") and not is_stopped)
-    if is_failing and row.service_id is None and ONE_OFF_LABEL not in row.launch.labels:
+    lacks_data = _lacks_data(row) and condition != "unknown"
+    if (is_failing or lacks_data) and row.service_id is None and ONE_OFF_LABEL not in row.launch.labels:
         why = "it is crashing" if is_looping else _describe(row).removeprefix(f"{row.title}: ")
+        advice = f"see `node logs 1i{row.id}`; then start it again, or remove it"
+        if lacks_data:
+            why, advice = _split_advice(seen.message or "")
         yield Problem(
             key=f"container-{row.id}",
             kind="container-failed",
-            severity="warning",
+            severity="critical" if lacks_data else "warning",
             environment_id=row.environment_id,
             subject=ProblemSubject("container", row.id, row.title),
             what=f"{row.title} has failed: {why}",
             since=row.since or row.created,
-            advice=f"see `node logs 1i{row.id}`; then start it again, or remove it",
+            advice=advice,
         )
 
 
@@ -306,6 +327,8 @@ def _problem_of(
     since = min(filter(None, times), default=service.since or service.created)
     kind, what, advice = _explain(state, service, row, ready, wanted)
     found = _problem(state, service, kind, "warning" if ready else "critical", what, advice, since=since)
+    if row is not None and _lacks_data(row):
+        return replace(found, severity="critical")
     if row is None and outage is not None:
         what = f"{found.subject.name} has {ready} of {wanted} containers ready"
         kind = "service-degraded" if ready else "service-down"
@@ -334,6 +357,8 @@ def _explain(
 
 def _explain_failure(state: State, name: str, row: Container) -> tuple[str, str]:
     """Return what is wrong with a container of the service `name`, and what to try."""
+    if _lacks_data(row):
+        return _split_advice(f"{row.title}: {row.seen.message}")
     why, host = _describe(row), state.hosts.get(row.host_id or 0)
     if host is not None and row.seen.status != "running" and why.endswith(LEAKED_PORT_ADVICE):
         return why.removesuffix(f": {LEAKED_PORT_ADVICE}"), LEAKED_PORT_ADVICE.replace("that host", host.name)

@@ -42,6 +42,7 @@ from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id, with_service
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty, leave_lock
 from tests.node.capabilities.volumes.test_backup_sets import HOURLY, environment, with_provider, writing
+from tests.node.plan.host.test_missing_data import volume
 from tests.node.plan.leader.services.test_recovery import settled
 from tests.node.state.tables.test_volume_backups import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
 
@@ -161,6 +162,18 @@ async def test_a_restore_brings_the_rows_back_and_keeps_what_it_replaces(site: S
     assert (live.stat().st_mode & 0o7777, os.readlink(live / "link")) == (0o2750, "/etc/passwd")
     assert list(live.parent.iterdir()) == [live]
     assert await site.runs()
+
+
+async def test_a_backup_of_missing_data_fails_and_a_restore_brings_it_back(site: Site) -> None:
+    site.rows(more=100)
+    async with site.daemon():
+        assert not (await site.does(mode="paused")).has_failed
+        shutil.rmtree(site.files.locate("db"))
+        site.replica.restore(replace(site.replica.state, volumes={1: volume("db", content="data", inode=99)}))
+        assert "data is missing from db on h1" in (await site.does(mode="paused")).message
+        (snapshot,) = await list_snapshots(site.restic, "db", trio.to_thread.run_sync)
+        assert not (await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot.id),))).has_failed
+    assert site.rows() == 100
 
 
 async def test_a_paused_backup_has_all_volumes_as_they_were_at_the_pause_and_leaves_no_precopy(site: Site) -> None:

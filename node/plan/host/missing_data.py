@@ -1,0 +1,101 @@
+"""The rule that a bound volume is never created again: which data must be on a host, and whether it is missing. Pure.
+
+Docker creates a missing volume or folder without a word, and a program then initialises it. So a host looks before it
+creates or starts a container, and before it backs data up or moves it.
+"""
+
+from collections.abc import Collection, Iterator
+from shlex import quote
+from typing import NamedTuple
+
+from node.model import Container, LaunchConfig, State, Volume
+from node.ports import DataFacts
+from node.state.resources.volumes import is_folder, is_within, may_lose_data
+
+NO_CREATE = "nocreate"
+"""The mount option for a volume or folder that must exist already. Docker does not know it."""
+DATA_IS_MISSING = "data is missing"
+"""How the message about lost data begins."""
+
+
+class RequiredData(NamedTuple):
+    """A volume or folder that must exist."""
+
+    name: str
+    message: str
+    """What to tell users if it is missing."""
+    volume: Volume | None = None
+    """Its row, if a host has seen data in it. An empty folder in its place then counts as missing too."""
+
+    def is_missing(self, found: DataFacts | None) -> bool:
+        """Whether the data is gone. A folder that a program has emptied keeps its inode, unlike a bare mount point."""
+        if found is None:
+            return True
+        return self.volume is not None and not found.has_files and found.inode != self.volume.inode
+
+
+def required_by(state: State, row: Container) -> tuple[RequiredData, ...]:
+    """Return what must exist before a container is created or started. `row` includes its inherited mounts."""
+    host = state.hosts[row.host_id or 0].name
+    kept = () if may_lose_data(row.launch) else _kept_data(state, row, host)
+    return *kept, *(RequiredData(name, _describe_absent(name, host)) for name in _never_created(row.launch))
+
+
+def _kept_data(state: State, row: Container, host: str) -> Iterator[RequiredData]:
+    volumes = [volume for each in row.volume_ids if (volume := state.volumes.get(each))]
+    yield from (_required(each, host) for each in volumes if _holds_data(each))
+    disposable = {each.name for each in volumes if each.is_disposable}
+    for path, name in row.anonymous_volumes.items():
+        if name not in disposable:
+            yield RequiredData(name, _describe_loss(name, host, path))
+
+
+def required_on_host(state: State, host_id: int, names: Collection[str]) -> tuple[RequiredData, ...]:
+    """Return what must exist before a host backs up or moves its volumes and folders `names`."""
+    host = state.hosts[host_id]
+    return tuple(
+        _required(each, host.name)
+        for each in state.volumes.values()
+        if each.name in names and each.environment_id == host.environment_id and each.host_id in (host_id, None)
+        if each.removed is None and (_holds_data(each) or (each.kind == "anonymous" and not each.is_disposable))
+    )
+
+
+def _holds_data(volume: Volume) -> bool:
+    """Many hosts empty /tmp when they boot, so nobody relies on what is there."""
+    return volume.content == "data" and not volume.is_disposable and not is_within(volume.name, ["/tmp"])
+
+
+def _required(volume: Volume, host: str) -> RequiredData:
+    message = _describe_loss(volume.name, host, volume.path)
+    return RequiredData(volume.name, message, volume if volume.content == "data" else None)
+
+
+def _describe_loss(name: str, host: str, path: str) -> str:
+    what = f"the volume at {path}" if path else name
+    return (
+        f"{DATA_IS_MISSING} from {what} on {host}: mount its disk or bring the files back, and its containers start by"
+        f" themselves; or restore a backup with `node volume restore {quote(name)}`; or, to start without the data,"
+        f" run `node volume bind {quote(name)} {host} --empty`"
+    )
+
+
+def _describe_absent(name: str, host: str) -> str:
+    remedy = "mount its disk or create it there" if is_folder(name) else f"run `docker volume create {name}` there"
+    return f"{name} does not exist on {host}, and its mount forbids creating it: check the name, or {remedy}"
+
+
+def _never_created(launch: LaunchConfig) -> list[str]:
+    return [each.partition(":")[0] for each in launch.data_volumes if NO_CREATE in _options_of(each)]
+
+
+def _options_of(mount: str) -> list[str]:
+    return ",".join(mount.split(":")[2:]).split(",")
+
+
+def without_no_create(mount: str) -> str:
+    """Return an entry of `data_volumes` as Docker must get it."""
+    if NO_CREATE not in (options := _options_of(mount)):
+        return mount
+    others = ",".join(each for each in options if each != NO_CREATE)
+    return ":".join(filter(None, (*mount.split(":")[:2], others)))
