@@ -1,4 +1,4 @@
-"""Refuses to start a second database server on the data of one of the cluster's containers, and finds those that run.
+"""Refuses to start a second database server on the same data, whatever the labels, and finds those that run.
 
 The planner (node.plan.host.twins) orders such starts by what the state knows. This is the check for what only the host
 knows: symlinks, volumes bound to folders, `volumes_from`, an image's own settings, and what a script has started.
@@ -7,9 +7,10 @@ The mounts of running containers are read from the kernel's tables, so a dead ne
 """
 
 import os
+import re
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,13 +23,14 @@ import trio
 from node.engine.foreign_containers import command_and_variables, folder_of, without_symlinks
 from node.engine.image_identity import inspect_image
 from node.engine.listed_containers import name_of, writable_mounts
-from node.engine.processes import MountTable, find_processes
+from node.engine.processes import PROC, ContainerProcess, MountTable, find_processes
 from node.engine.streaming import ClientCall
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError
-from node.state.resources.neighbours import SERVICE_LABELS
+from node.runtime.untrusted_files import read_head
 from node.state.resources.volumes import DATA_ROOTS, MOVE_LABEL, is_within
 from node.state.rules.databases import (
+    SECOND_SERVER_ADVICE,
     SERVER_PROGRAMS,
     database_kind,
     find_data_directory,
@@ -40,18 +42,21 @@ from node.state.rules.single_writer import SHARED, VOLUMES_LABEL
 
 RESOLVE_TIMEOUT = 10.0
 """Seconds after which a start is refused if the real path of one of the container's mounts is still unknown."""
+_SENTINEL = re.compile(r"--sentinel|\[sentinel\]")
 
 
 class Writer(NamedTuple):
-    """A container with writable mounts that does not permit other writers."""
+    """A container with writable mounts."""
 
     name: str
-    service: str
-    """Its `stack/service`, with the name of a sidekick; its id if it is standalone."""
     pid: int
     """Its main process; 0 unless it runs."""
     kind: str | None
     """The kind of database server that it may run."""
+    is_server: bool
+    """Whether it does run that server, unlike a shell or a script that only might start it."""
+    accepts_writers: bool
+    """Whether only a server with the same data directory conflicts with it."""
     data: frozenset[tuple[str, str]]
     """That server's data directories, each as a volume or folder and the path within it."""
     mounts: Mapping[str, str]
@@ -83,14 +88,13 @@ class DataAccess(NamedTuple):
 
 
 def find_conflict(new: DataAccess, other: DataAccess) -> str | None:
-    """Return the volume or folder of `new` through which one of two containers can write to the other's data.
-
-    Replicas that list the same source are subject to node.state.rules.single_writer instead.
-    """
-    names = {name for name, tree in new.writable for _, directory in other.data if is_within(directory, [tree])}
-    names |= {name for name, directory in new.data for _, tree in other.writable if is_within(directory, [tree])}
-    if new.container.service == other.container.service:
-        names -= set(other.container.mounts.values())
+    """Return the volume or folder of `new` through which one of two containers can write to the other's data."""
+    names = set[str]()
+    if new.container.is_server and other.container.is_server:
+        names |= {name for name, directory in new.data for _, theirs in other.data if directory == theirs}
+    if not (new.container.accepts_writers or other.container.accepts_writers):
+        names |= {name for name, tree in new.writable for _, directory in other.data if is_within(directory, [tree])}
+        names |= {name for name, directory in new.data for _, tree in other.writable if is_within(directory, [tree])}
     return min(names, default=None)
 
 
@@ -108,8 +112,8 @@ class SecondServerGuard:
     async def starting(self, external_id: str) -> AsyncIterator[None]:
         """Enclose the start of a container; of concurrent starts, the earlier ones count as running.
 
-        Raises EngineError if this container and another may run the same kind of database server, and one can write
-        to the other's data directory. Also raises it if the paths of such a container cannot be resolved.
+        Raises EngineError if this container and another may run the same kind of database server, and `find_conflict`
+        finds one. Also raises it if the paths of such a container cannot be resolved.
         """
         writer = await self._call(lambda client: _inspect(client, external_id))
         if writer is None or writer.kind is None or writer.pid:
@@ -120,7 +124,11 @@ class SecondServerGuard:
         self._starting.append(new)
         try:
             await self._wait_for_unconfirmed()
-            await self._call(lambda client: self._check(client, new, earlier))
+            running = await self._call(lambda client: self._find_running(client, writer.kind, external_id))
+            for other in (*earlier, *running):
+                if name := find_conflict(new, other):
+                    danger = f"{other.container.name} may be serving the data in {name}, and a second server corrupts"
+                    raise EngineError("failed", f"{danger} a database: {SECOND_SERVER_ADVICE}")
             yield
         except BaseException:
             self._unconfirmed.add(external_id)
@@ -133,31 +141,27 @@ class SecondServerGuard:
             await self._call(partial(_inspect, external_id=external_id))  # Docker answers when the start has ended.
             self._unconfirmed.discard(external_id)
 
-    def _check(self, client: docker.APIClient, new: DataAccess, starting: Collection[DataAccess]) -> None:
-        for access in (*starting, *self._find_running(client, new.container.kind)):
-            if name := find_conflict(new, access):
-                other = access.container
-                raise EngineError(
-                    "failed",
-                    f"{other.name} may be serving the data in {name}, and a second server corrupts a database: stop or"
-                    " remove one of the two, or use another volume; if one only reads, list the volume with `:ro`;"
-                    f" the label {VOLUMES_LABEL}={SHARED} permits both",
-                )
-
-    def _find_running(self, client: docker.APIClient, kind: str | None) -> list[DataAccess]:
-        """Return the cluster's running containers that run a server of this kind, or may start one."""
-        rows = client.containers(filters={"label": f"{CLUSTER_LABEL}={self._cluster_id}"})
-        servers = [each for each in find_processes(SERVER_PROGRAMS) if database_kind(each.program) == kind]
+    def _find_running(self, client: docker.APIClient, kind: str | None, besides: str) -> list[DataAccess]:
+        """Return the running containers with a server of this kind, and those of the cluster that may start one."""
+        servers = [each for each in _find_servers() if database_kind(each.program) == kind]
         running = []
-        for row in filter(writable_mounts, rows):
-            if (other := _inspect(client, row["Id"])) is None:
-                continue
+        for row in (each for each in client.containers() if each["Id"] != besides and writable_mounts(each)):
             directories = {each.working_directory for each in servers if each.external_id == row["Id"]}
+            is_foreign = (row.get("Labels") or {}).get(CLUSTER_LABEL) != self._cluster_id
+            is_relevant = not is_foreign or directories or server_in(row.get("Command") or "")
+            if not is_relevant or (other := _inspect(client, row["Id"])) is None:
+                continue
             in_use = frozenset(filter(None, (locate_in_mounts(each, other.mounts) for each in directories)))
             if in_use or other.kind == kind:
-                folders, table = _folders_of(client, other), MountTable.of_process(other.pid)
+                other = other._replace(
+                    data=other.data | in_use,
+                    is_server=other.is_server or bool(in_use),
+                    accepts_writers=other.accepts_writers or is_foreign,  # The agent looks for other foreign writers.
+                )
                 targets = {name: target for target, name in other.mounts.items()}
-                running.append(DataAccess.of(other._replace(data=other.data | in_use), folders, targets, table))
+                running.append(
+                    DataAccess.of(other, _folders_of(client, other), targets, MountTable.of_process(other.pid))
+                )
         return running
 
 
@@ -190,17 +194,17 @@ def find_second_servers(client: docker.APIClient, cluster_id: str) -> list[list[
     """Return the names of the containers whose servers have the same working directory, for each such directory.
 
     At least one of each group is the cluster's. PostgreSQL and Redis, which take no file lock, work in their data
-    directory. The label `corral.volumes=shared` excuses all servers but PostgreSQL, which can never share that.
+    directory.
     """
     users = defaultdict[tuple[str | None, str], dict[str, str]](dict)
-    for server in find_processes(SERVER_PROGRAMS):
+    for server in _find_servers():
         if location := MountTable.of_process(server.pid).locate(server.working_directory):
             users[database_kind(server.program), location][server.external_id] = server.working_directory
-    contested = [(kind, directories) for (kind, _), directories in users.items() if len(directories) > 1]
+    contested = [directories for directories in users.values() if len(directories) > 1]
     rows = client.containers() if contested else []
     groups = (
-        [row for row in rows if row["Id"] in directories and _needs_sole_use(row, kind, directories[row["Id"]])]
-        for kind, directories in contested
+        [row for row in rows if row["Id"] in each and locate_in_mounts(each[row["Id"]], writable_mounts(row))]
+        for each in contested
     )
     return sorted(
         sorted(map(name_of, group))
@@ -209,13 +213,14 @@ def find_second_servers(client: docker.APIClient, cluster_id: str) -> list[list[
     )
 
 
-def _needs_sole_use(row: Mapping[str, Any], kind: str | None, directory: str) -> bool:
-    is_excused = kind != "postgres" and _accepts_writers(row.get("Labels") or {}, row.get("Command") or "")
-    return not is_excused and locate_in_mounts(directory, writable_mounts(row)) is not None
-
-
-def _accepts_writers(labels: Mapping[str, str], command: str) -> bool:
-    return labels.get(VOLUMES_LABEL) == SHARED or labels.get(MOVE_LABEL) == "always" or "--sentinel" in command
+def _find_servers() -> list[ContainerProcess]:
+    """Return the processes of database servers. A sentinel has the program of Redis, but no data."""
+    servers = []
+    for each in find_processes(SERVER_PROGRAMS):
+        with suppress(OSError):  # It has just ended.
+            if not _SENTINEL.search(read_head(PROC / str(each.pid), "cmdline")):
+                servers.append(each)
+    return servers
 
 
 def _folders_of(client: docker.APIClient, writer: Writer) -> dict[str, str]:
@@ -223,7 +228,7 @@ def _folders_of(client: docker.APIClient, writer: Writer) -> dict[str, str]:
 
 
 def _inspect(client: docker.APIClient, external_id: str) -> Writer | None:
-    """Return None for a container that is gone, has no writable mount, or accepts other writers."""
+    """Return None for a container that is gone, or has no writable mount."""
     try:
         details = client.inspect_container(external_id)
     except docker.errors.NotFound:
@@ -235,15 +240,14 @@ def _inspect(client: docker.APIClient, external_id: str) -> Writer | None:
     if not mounts:
         return None
     command, variables = command_and_variables(details)
-    if _accepts_writers(labels, command):
-        return None
     kind = (server_in(command) or _kind_of_image(client, details)) if may_run_server(command) else None
     data = find_data_directory(kind, command, variables, mounts) if kind else None
     return Writer(
         name=labels.get("io.rancher.container.name") or details["Name"].lstrip("/"),
-        service=labels.get(SERVICE_LABELS[0], details["Id"]),
         pid=details["State"]["Pid"],
         kind=kind,
+        is_server=server_in(command) is not None,
+        accepts_writers=labels.get(VOLUMES_LABEL) == SHARED or labels.get(MOVE_LABEL) == "always",
         data=frozenset([data] if data else []),
         mounts=mounts,
     )

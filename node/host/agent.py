@@ -476,8 +476,9 @@ class Agent:
             raise EngineError(
                 "failed",
                 f"the container {other.container} outside Corral writes to data in {other.data}, and this one starts"
-                " when that stops: if this one only reads, mount it with `:ro`; if it is no second database server,"
-                f" give it the label {VOLUMES_LABEL}={SHARED}; `node compose up -d --adopt` takes a project over",
+                " when that stops: stop it, or take its project over with `node compose up -d --adopt`; if this one"
+                " only reads, mount the data with `:ro`; if neither is a database server, give this one the label"
+                f" {VOLUMES_LABEL}={SHARED}",
             )
 
     def _with_key(self, action: AnyAction) -> AnyAction:

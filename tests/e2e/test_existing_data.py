@@ -207,6 +207,21 @@ def test_database_waits_for_a_server_that_reaches_its_folder_another_way(
     shell(cluster, "h2", f"docker rm -f {name}-backup {name}-other")
 
 
+def test_no_label_lets_a_server_start_beside_a_foreign_one(cluster: Cluster) -> None:
+    options = "-e POSTGRES_PASSWORD=a -v /var/lib/excused:/var/lib/postgresql/data"
+    shell(cluster, "h2", f"docker run -d --name excused {options} {IMAGE}")
+    labels = "--label corral.volumes=shared --label io.rancher.scheduler.affinity:host_label=corral.host=h2"
+    try:
+        create = f"node service create excused/db {IMAGE} --create-stack {options} {labels} --wait-timeout 10"
+        refused = shell(cluster, "h2", create, check=False)
+        assert (refused.returncode != 0, "excused may be serving" in refused.stderr) == (True, True), refused.stderr
+        shell(cluster, "h2", "docker rm -f excused")
+        eventually(lambda: "r-excused_db_1" in cluster.docker_names("h2"), "it starts when the other has gone")
+    finally:
+        cluster.node("h1", "stack", "rm", "excused", "--yes", check=False)
+        shell(cluster, "h2", "docker rm -f excused", check=False)
+
+
 def test_unknown_program_waits_for_a_server_within_a_system_folder_that_it_mounts(cluster: Cluster) -> None:
     options = "-e POSTGRES_PASSWORD=a -v /var/lib/inner:/var/lib/postgresql/data"
     shell(cluster, "h2", f"docker run -d --name inner {options} {IMAGE}")
@@ -246,6 +261,7 @@ SECOND_SERVERS = {
     "bound": f"image: {IMAGE}, volumes: ['bound:/var/lib/postgresql/data']",
     "sidekick": f"image: {IMAGE}, volumes_from: [a]",
     "derived": "image: derived, volumes: ['/var/lib/real:/pg']",
+    "labelled": f"image: {IMAGE}, volumes: ['bound:/var/lib/postgresql/data'], labels: [corral.volumes=shared]",
 }
 
 

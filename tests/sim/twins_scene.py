@@ -1,4 +1,4 @@
-"""The scene of twins on shared storage: the real state, and the real plans of two hosts.
+"""The scene of two database servers on shared storage: the real state, and the real plans of two hosts.
 
 An operator starts and stops two servers of one volume, while their hosts report late and containers are slow to stop.
 The two never run at the same time, and one runs in the end.

@@ -14,6 +14,10 @@ from node.state.resources.volumes import is_folder, is_system_path, is_within, m
 
 MAX_COMMAND_CHARS = 2048
 """How much of a command is searched for a database server."""
+SECOND_SERVER_ADVICE = (
+    "give each a volume or folder of its own, or stop or remove one of the two; if one only reads, mount the data there"
+    " with `:ro`"
+)
 _DATABASES = {
     "postgres": re.compile(r"postgres(ql(-repmgr)?)?|postgis|pgvector|pgautoupgrade|timescaledb(-ha)?"),
     "mysql": re.compile(r"mysql(d|-server)?|mariadb(d|-galera)?|percona(-server)?"),
@@ -105,9 +109,14 @@ def _configured_directory(kind: str, command: str, variables: Mapping[str, str])
     return option[1] if option else variables.get("PGDATA") or _DEFAULT_FOLDERS[kind]
 
 
+def data_location(kind: str, launch: LaunchConfig) -> tuple[str, str] | None:
+    """Return the result of `find_data_directory` for a launch config."""
+    return find_data_directory(kind, command_line(launch), launch.environment, _writable_mounts(launch))
+
+
 def data_source(kind: str, launch: LaunchConfig) -> str | None:
     """Return the volume or folder with a server's data directory; None if that is not found among its mounts."""
-    found = find_data_directory(kind, command_line(launch), launch.environment, _writable_mounts(launch))
+    found = data_location(kind, launch)
     return None if found is None else found[0]
 
 

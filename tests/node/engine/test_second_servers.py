@@ -12,8 +12,10 @@ from node.engine.second_servers import DataAccess, PathResolver, Writer, find_co
 from node.ports import EngineError
 
 
-def writer(service: str, source: str, data: str | None = "") -> Writer:
-    return Writer(service, service, 0, "postgres", frozenset([] if data is None else [(source, data)]), {"/pg": source})
+def writer(name: str, source: str, data: str | None = "") -> Writer:
+    """A server, or without `data` a script."""
+    directories = frozenset([] if data is None else [(source, data)])
+    return Writer(name, 0, "postgres", data is not None, False, directories, {"/pg": source})
 
 
 def running(service: str, source: str, roots: dict[str, str], data: str | None = "") -> DataAccess:
@@ -29,7 +31,7 @@ def running(service: str, source: str, roots: dict[str, str], data: str | None =
         (running("submount", "/link", {"/pg": "8:2/srv", "/pg/db": "8:1/db"}, data=None), True),
         (running("sandboxed", "/srv/db", {}), True),
         (running("db", "/link", {"/pg": "8:1/db"}), True),
-        (running("db", "/srv/db", {"/pg": "8:1/db"}), False),
+        (running("db", "/srv/db", {"/pg": "8:1/db"}), True),
         (running("reader", "/dumps", {"/pg": "8:2/dumps", "/pg/read-only": "8:1/db"}), False),
         (running("neighbour", "/srv/db2", {"/pg": "8:1/db2"}), False),
         (running("other-disk", "/mnt/db", {"/pg": "8:2/db"}), False),
@@ -39,6 +41,15 @@ def test_conflict_does_not_depend_on_which_container_starts_first(other: DataAcc
     server = running("db", "/srv/db", {"/pg": "8:1/db"})
     found = find_conflict(server, other), find_conflict(other, server)
     assert found == (("/srv/db", other.container.mounts["/pg"]) if conflicts else (None, None))
+
+
+@pytest.mark.parametrize(
+    ("data", "is_server", "conflicts"), [("", True, True), ("", False, False), ("/b", True, False)]
+)
+def test_label_excuses_all_but_a_server_on_the_same_directory(data: str, is_server: bool, conflicts: bool) -> None:
+    server, other = running("db", "db", {"/pg": "8:1/db"}), running("other", "db", {"/pg": "8:1/db"}, data)
+    other = other._replace(container=other.container._replace(is_server=is_server, accepts_writers=True))
+    assert {find_conflict(server, other), find_conflict(other, server)} == {"db" if conflicts else None}
 
 
 @pytest.mark.tier(2)

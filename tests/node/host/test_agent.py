@@ -23,6 +23,8 @@ from node.commands import (
     MarkHostDown,
     RemoveService,
     RestartContainer,
+    RestartService,
+    RollBackUpgrade,
     SetContainerDesired,
     UpdateEnvironment,
     UpdateService,
@@ -34,7 +36,7 @@ from node.engine.memory import NAME_LABEL, MemoryEngine
 from node.host.agent import ENGINE_RETRY, MAX_PARALLEL_STEPS, Agent
 from node.model import DEFAULT_ENVIRONMENT_ID, Confinement, Container, Domain, LaunchConfig
 from node.peers.rpc import PeerCaller
-from node.plan.host.agent import MAX_PENDING_STEPS
+from node.plan.host.agent import MAX_PENDING_STEPS, TWIN_POLL_MS
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ComposeContainer, ContainerSpec, EngineContainer, EngineError, EngineVolume, Login
 from protocol.ids import NodeId
@@ -619,3 +621,24 @@ async def test_drain_waits_for_containers_that_were_given_up_during_an_outage(au
         assert (host.rows(), [each.status for each in host.held()]) == ([], ["running"])
         assert "docker ps" in str(awaited_host_report(host.consensus.state, host.consensus.state.hosts[1]))
         await until(lambda: not awaited_host_report(host.consensus.state, host.consensus.state.hosts[1]), 150)
+
+
+@pytest.mark.parametrize("labels", [{}, {"corral.volumes": "shared"}, {"corral.move": "always"}])
+async def test_upgrade_rollback_and_restart_of_a_database_wait_for_no_twin(
+    autojump_clock: MockClock, labels: dict[str, str]
+) -> None:
+    def running() -> list[tuple[str, int | None]]:
+        assert not any(row.seen.awaits_twin or row.seen.step_failed for row in host.rows())
+        found = [(each.external_id, each.started) for each in host.held() if each.status == "running"]
+        assert len(found) <= 1
+        return found
+
+    config = launch(image_uuid="docker:postgres", data_volumes=("db:/var/lib/postgresql/data",), labels=labels)
+    async with one_host() as host:
+        service = await host.create_service(launch=config)
+        upgrade = UpgradeService(id=service, launch=replace(config, user="a"))
+        for command in (upgrade, RollBackUpgrade(id=service), RestartService(id=service)):
+            await trio.sleep(30)
+            before = running()
+            await host.consensus.submit(command)
+            await until(lambda before=before: running() not in ([], before), seconds=TWIN_POLL_MS / 1000 - 0.1)  # type: ignore[misc]

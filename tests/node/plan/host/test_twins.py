@@ -1,4 +1,4 @@
-"""A container does not start while its twin, the same program on the same data, may be running."""
+"""A container does not start while its twin, a database server on the same data, may be running."""
 
 from random import Random
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.model import State, VolumeOptions
+from node.model import Sidekick, State, VolumeOptions
 from node.plan.host.agent import HostPlan, plan_host
 from node.plan.host.agent_steps import AgentMemory, Attempt, Create, Start
 from node.plan.leader.placement.staying import _why_writer_stays
@@ -18,9 +18,11 @@ from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import FRESH, NOW, exited, make, planned
 from tests.node.state.tables.test_containers import standalone
 
-SERVER: dict[str, Any] = {"data_volumes": ("db:/data",), "requested_host_id": 1}
+SERVER: dict[str, Any] = {"image_uuid": "docker:postgres", "data_volumes": ("db:/data",), "requested_host_id": 1}
 NFS: dict[str, Any] = {"volume_options": {"db": VolumeOptions(options={"type": "nfs", "device": ":/db"})}}
 SHARED = {"labels": {"corral.volumes": "shared"}}
+LABELS = [SHARED, {"labels": {"corral.move": "always"}}]
+OWN_IMAGE = {"image_uuid": "docker:our-own"}
 
 
 def pair(first: dict[str, Any], second: dict[str, Any], *, scale: int = 1) -> State:
@@ -83,7 +85,7 @@ def test_upgrade_of_the_server_does_not_release_its_twin() -> None:
     state = pair({}, {})
     old, waiting = state.containers[1], created(state)[1]
     state = reported(state, make(old), waiting)
-    newer = launch(**SERVER, image_uuid="docker:nginx:next", environment={"NEW": "1"})
+    newer = launch(**SERVER | {"image_uuid": "docker:postgres:next"}, environment={"NEW": "1"})
     state = planned(done(state, c.UpgradeService(id=1, launch=newer)), Random(3))
     state = done(state, c.SetContainerDesired(id=1, desired="stopped", why=""))
     assert 2 not in started(state, exited(old), waiting)
@@ -102,11 +104,11 @@ def test_twin_on_shared_storage_waits_on_another_host_and_is_not_moved(storage: 
 
 
 def test_default_command_that_is_spelled_out_makes_a_twin() -> None:
-    state = pair({}, {"command": ("postgres",)})
+    state = pair(OWN_IMAGE, OWN_IMAGE | {"command": ("postgres",)})
     server = make(state.containers[1], command="entry postgres")
     assert not started(state, server)
     assert not started(state, server, created(state, command="entry postgres")[1])
-    state = pair({}, {"command": ("psql",)})
+    state = pair(OWN_IMAGE, OWN_IMAGE | {"command": ("psql",)})
     assert started(state, server, created(state, command="entry psql")[1]) == [2]
 
 
@@ -120,14 +122,15 @@ def test_one_off_containers_may_run_the_same_client(command: tuple[str] | None, 
 @pytest.mark.parametrize(
     ("first", "second", "options"),
     [
-        ({}, {"command": ("worker",)}, {}),
-        ({}, {"environment": {"ROLE": "worker"}}, {}),
+        (OWN_IMAGE, OWN_IMAGE, {}),
+        (OWN_IMAGE, OWN_IMAGE, {"scale": 2}),
+        ({}, OWN_IMAGE, {}),
         ({}, {"data_volumes": ("db:/data:ro",)}, {}),
         ({"data_volumes": ("one:/data", "dumps:/dumps")}, {"data_volumes": ("two:/data", "dumps:/dumps")}, {}),
-        ({}, {"data_volumes": ("db:/data", "/srv/admin.conf:/etc/nginx.conf:ro")}, {}),
-        ({}, SHARED, {}),
-        (SHARED, {}, {}),
-        ({}, {}, {"scale": 2}),
+        ({}, SHARED | {"command": ("/backup.sh",)}, {}),
+        (SHARED, {"command": ("sh",)}, {}),
+        (SHARED | {"environment": {"PGDATA": "/data/a"}}, {"environment": {"PGDATA": "/data/b"}}, {}),
+        ({"image_uuid": "docker:redis"}, {"image_uuid": "docker:redis", "command": ("redis-server", "--sentinel")}, {}),
     ],
 )
 def test_others_share_a_volume(first: dict[str, Any], second: dict[str, Any], options: dict[str, int]) -> None:
@@ -204,7 +207,8 @@ def test_database_is_protected_from_replicas_and_enclosing_folders(first: str, s
 
 
 def test_own_database_image_is_recognised_on_another_host() -> None:
-    state = pair(NFS, NFS | {"requested_host_id": 2, "environment": {"A": "1"}})
+    state = pair(NFS | OWN_IMAGE, NFS | OWN_IMAGE | {"requested_host_id": 2, "environment": {"A": "1"}})
+    assert not started(state, host=2)
     assert not started(reported(state, make(state.containers[1])), created(state, command="postgres")[1], host=2)
 
 
@@ -219,16 +223,10 @@ def test_server_names_an_unconfirmed_twin_and_keeps_its_priority() -> None:
 
 
 def test_script_in_an_own_database_image_is_a_twin_in_both_directions() -> None:
-    state = pair({"command": ("postgres",)}, {"command": ("/start.sh",)})
+    state = pair(OWN_IMAGE | {"command": ("postgres",)}, OWN_IMAGE | {"command": ("/start.sh",)})
     server, script = created(state)
     assert not started(state, make(state.containers[1]), script)
     assert not started(state, server, make(state.containers[2]))
-
-
-@pytest.mark.parametrize(("mount", "expected"), [("/var/lib:/data", [1]), ("/:/host:ro", [1, 2]), ("/tmp:/t", [1, 2])])
-def test_system_folder_that_contains_data_makes_twins(mount: str, expected: list[int]) -> None:
-    state = pair({"data_volumes": (mount,)}, {"data_volumes": (mount,)})
-    assert started(state, *created(state)) == expected
 
 
 @pytest.mark.parametrize(
@@ -252,9 +250,30 @@ def test_script_may_start_a_server_anywhere_in_its_mounts(data: str, mount: str,
     assert started(state, server, make(rows[2])) == ([] if is_twin else [1])
 
 
-def test_system_folder_does_not_pass_for_data_of_its_own() -> None:
-    state = pair({"data_volumes": ("db:/data", "/:/host")}, {"data_volumes": ("db:/data", "logs:/logs")})
+@pytest.mark.parametrize("labels", LABELS)
+def test_no_label_excuses_two_servers_of_one_service_or_of_two(labels: dict[str, Any]) -> None:
+    state = pair(labels, labels, scale=2)
     assert started(state, *created(state)) == [1]
+    messages = [str(row.seen.message) for row in reported(state, *created(state)).containers.values()]
+    assert [("second server" in each, "shared" in each) for each in messages[1:]] == [(True, False)] * 2
+
+
+@pytest.mark.parametrize("start_first", ["", "always"])
+def test_successor_of_a_server_is_its_twin_only_if_it_starts_first(start_first: str) -> None:
+    labels = {"corral.start_first": start_first} if start_first else {}
+    state = planned(with_service(with_stack(grown(1)), "db", scale=1, launch=launch(**SERVER)))
+    old = make(state.containers[1])
+    upgrade = c.UpgradeService(id=1, launch=launch(**SERVER, labels=labels, user="a"), start_first=True)
+    state = planned(done(reported(state, old), upgrade), Random(3))
+    state = reported(state, old, new := created(state)[1])
+    assert (started(state, old, new), state.containers[2].seen.awaits_twin) == ([], bool(start_first))
+
+
+def test_server_does_not_hold_back_the_script_whose_volumes_it_waits_for() -> None:
+    script = Sidekick(name="init", launch=launch(**SERVER, command=("/init.sh",)))
+    server = launch(**POSTGRES, data_volumes_from_launch_configs=("init",))
+    state = planned(with_service(with_stack(grown(1)), "db", scale=1, launch=server, sidekicks=(script,)))
+    assert started(state) == [row.id for row in state.containers.values() if row.sidekick]
 
 
 def are_kept_apart(first: dict[str, Any], second: dict[str, Any]) -> bool:

@@ -89,7 +89,7 @@ def test_server_starts_neither_beside_a_foreign_writer_nor_on_an_outdated_copy()
 def test_twin_on_another_host_waits() -> None:
     state = with_stack(grown(2))
     for host in (1, 2):
-        fields = unit(SHARED | NFS, f"data{host}", requested_host_id=host)
+        fields = unit(SHARED | NFS, f"data{host}", requested_host_id=host, image_uuid="docker:postgres")
         state = planned(with_service(state, f"db{host}", scale=1, **fields), Random(host))
     (second,) = (row for row in state.containers.values() if row.host_id == 2 and not row.sidekick)
     assert "runs the same program on db" in str(finish(Twins(state, {}, (), NOW).holds_back(second)))
