@@ -166,7 +166,6 @@ class DockerEngine:
         """For searches of folders, which hang on a network file system whose server is away."""
         self._inspector = DataInspector(host_root)
         self._inspections = WeakValueDictionary[str, trio.CapacityLimiter]()
-        """One thread for each volume or folder, so that a hanging one delays no other."""
         self._stop_records = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For the records of stopped jobs: a hanging data disk must not take the threads that a fence needs."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
@@ -466,7 +465,7 @@ class DockerEngine:
         return await self._call(lambda client: list_volumes(client, self._cluster_id, self._contents.kept()))
 
     async def inspect_data(self, name: str) -> DataFacts | None:
-        """Look into a volume or folder in the host's file system."""
+        """Look into a volume or folder. Each has a thread of its own, so that a hanging one delays no other."""
         limiter = self._inspections.setdefault(name, trio.CapacityLimiter(1))
         with trio.move_on_after(INSPECT_TIMEOUT):
             return await self._call(lambda client: self._inspector.inspect(client, name), limiter=limiter)

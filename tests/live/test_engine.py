@@ -19,7 +19,7 @@ from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
 from node.engine.project_mounts import _decrypt
 from node.engine.volume_files import DockerVolumeFiles
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
-from node.plan.host.missing_data import RequiredData
+from node.plan.host.missing_data import ExpectedData
 from node.plan.host.spec import CLUSTER_LABEL, OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, DataFacts, Engine, EngineError, NetworkSpec
 from node.runtime.untrusted_files import HEAD_BYTES
@@ -481,7 +481,7 @@ async def test_unmounted_disk_counts_as_missing_and_an_emptied_one_does_not(engi
     lab.exec("h1", ["sh", "-ec", "cd /run; mkdir disk mounted; touch disk/row; mount --bind disk mounted"])
     found = await engine.inspect_data("/run/mounted")
     assert found is not None
-    required = [RequiredData("/run/mounted", "it is gone", volume("/run/mounted", content="data", inode=found.inode))]
+    required = [ExpectedData("/run/mounted", "it is gone", volume("/run/mounted", content="data", inode=found.inode))]
     lab.exec("h1", ["rm", "/run/mounted/row"])
     assert await check_data(engine, required) == {}
     lab.exec("h1", ["umount", "/run/mounted"])

@@ -15,7 +15,7 @@ import trio
 from node.commands import ReportVolumes
 from node.model import RefusedError, State, Volume, host_of_node
 from node.parts import Part
-from node.plan.host.missing_data import RequiredData
+from node.plan.host.missing_data import ExpectedData
 from node.ports import Engine, EngineError, Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
@@ -34,7 +34,7 @@ MAX_REPORTED = 128
 log = logging.getLogger("corral.volumes")
 
 
-async def check_data(engine: Engine, required: Iterable[RequiredData]) -> dict[int, int]:
+async def check_data(engine: Engine, required: Iterable[ExpectedData]) -> dict[int, int]:
     """Raise EngineError if data is missing. Return the new inodes of data that is on another disk now, by volume id."""
     inodes = {}
     for each in required:

@@ -14,7 +14,7 @@ from node.model import ContainerStatus, ImageBuild
 from node.model.containers import QuiesceReason
 from node.model.timing import backoff
 from node.plan.host.logins import SealedLogin
-from node.plan.host.missing_data import RequiredData
+from node.plan.host.missing_data import ExpectedData
 from node.plan.host.secret_files import SealedFiles
 from node.plan.leader.builder import MAX_MESSAGE
 from node.ports import ContainerSpec, EngineContainer, EngineErrorCode
@@ -83,7 +83,7 @@ class Launch(AgentStep):
     """Whether the container is a load balancer, which also needs HAProxy's files before it starts."""
     exclusive_volumes: tuple[str, ...] = ()
     """The step fails while a container that the cluster does not manage writes to one of these volumes or folders."""
-    required_data: tuple[RequiredData, ...] = ()
+    required_data: tuple[ExpectedData, ...] = ()
     """The step fails, before it changes anything, while one of these is missing."""
 
 

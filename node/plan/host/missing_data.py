@@ -18,7 +18,7 @@ DATA_IS_MISSING = "data is missing"
 """How the message about lost data begins."""
 
 
-class RequiredData(NamedTuple):
+class ExpectedData(NamedTuple):
     """A volume or folder that must exist."""
 
     name: str
@@ -34,23 +34,23 @@ class RequiredData(NamedTuple):
         return self.volume is not None and not found.has_files and found.inode != self.volume.inode
 
 
-def required_by(state: State, row: Container) -> tuple[RequiredData, ...]:
+def required_by(state: State, row: Container) -> tuple[ExpectedData, ...]:
     """Return what must exist before a container is created or started. `row` includes its inherited mounts."""
     host = state.hosts[row.host_id or 0].name
     kept = () if may_lose_data(row.launch) else _kept_data(state, row, host)
-    return *kept, *(RequiredData(name, _describe_absent(name, host)) for name in _never_created(row.launch))
+    return *kept, *(ExpectedData(name, _describe_absent(name, host)) for name in _never_created(row.launch))
 
 
-def _kept_data(state: State, row: Container, host: str) -> Iterator[RequiredData]:
+def _kept_data(state: State, row: Container, host: str) -> Iterator[ExpectedData]:
     volumes = [volume for each in row.volume_ids if (volume := state.volumes.get(each))]
     yield from (_required(each, host) for each in volumes if _holds_data(each))
     disposable = {each.name for each in volumes if each.is_disposable}
     for path, name in row.anonymous_volumes.items():
         if name not in disposable:
-            yield RequiredData(name, _describe_loss(name, host, path))
+            yield ExpectedData(name, _describe_loss(name, host, path))
 
 
-def required_on_host(state: State, host_id: int, names: Collection[str]) -> tuple[RequiredData, ...]:
+def required_on_host(state: State, host_id: int, names: Collection[str]) -> tuple[ExpectedData, ...]:
     """Return what must exist before a host backs up or moves its volumes and folders `names`."""
     host = state.hosts[host_id]
     return tuple(
@@ -66,9 +66,9 @@ def _holds_data(volume: Volume) -> bool:
     return volume.content == "data" and not volume.is_disposable and not is_within(volume.name, ["/tmp"])
 
 
-def _required(volume: Volume, host: str) -> RequiredData:
+def _required(volume: Volume, host: str) -> ExpectedData:
     message = _describe_loss(volume.name, host, volume.path)
-    return RequiredData(volume.name, message, volume if volume.content == "data" else None)
+    return ExpectedData(volume.name, message, volume if volume.content == "data" else None)
 
 
 def _describe_loss(name: str, host: str, path: str) -> str:
