@@ -54,7 +54,7 @@ def watched_volumes(state: State, me: NodeId) -> list[Volume]:
         each
         for each in state.volumes.values()
         if each.host_id in (host.id, None) and each.state == "bound" and each.content != "data"
-        if each.kind != "anonymous" and not each.is_disposable and each.removed is None
+        if not each.is_disposable
     ]
     containers = state.containers.values() if any(each.host_id is None for each in rows) else ()
     used = {each for row in containers if row.host_id == host.id and row.removed is None for each in row.volume_ids}

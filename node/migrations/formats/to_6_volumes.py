@@ -187,7 +187,7 @@ class _Table:
 
     def _use_anonymous(self, row: Plain, service: Plain | None, path: str, number: int, sidekick: str) -> None:
         self._use(row, service, is_separate=False, number=number)
-        row.update(kind="anonymous", content="data", path=path, number=number, sidekick=sidekick)
+        row.update(kind="anonymous", path=path, number=number, sidekick=sidekick)
 
 
 def _recorded_uses(host: Plain) -> Iterator[tuple[str, int]]:

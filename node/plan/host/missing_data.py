@@ -4,7 +4,7 @@ Docker creates a missing volume or folder without a word, and a program then ini
 creates or starts a container, and before it backs data up or moves it.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from shlex import quote
 from typing import NamedTuple
 
@@ -37,17 +37,9 @@ class ExpectedData(NamedTuple):
 def required_by(state: State, row: Container) -> tuple[ExpectedData, ...]:
     """Return what must exist before a container is created or started. `row` includes its inherited mounts."""
     host = state.hosts[row.host_id or 0].name
-    kept = () if may_lose_data(row.launch) else _kept_data(state, row, host)
+    volumes = () if may_lose_data(row.launch) else filter(None, map(state.volumes.get, row.volume_ids))
+    kept = (_required(each, host) for each in volumes if _holds_data(each))
     return *kept, *(ExpectedData(name, _describe_absent(name, host)) for name in _never_created(row.launch))
-
-
-def _kept_data(state: State, row: Container, host: str) -> Iterator[ExpectedData]:
-    volumes = [volume for each in row.volume_ids if (volume := state.volumes.get(each))]
-    yield from (_required(each, host) for each in volumes if _holds_data(each))
-    disposable = {each.name for each in volumes if each.is_disposable}
-    for path, name in row.anonymous_volumes.items():
-        if name not in disposable:
-            yield ExpectedData(name, _describe_loss(name, host, path))
 
 
 def required_on_host(state: State, host_id: int, names: Collection[str]) -> tuple[ExpectedData, ...]:
@@ -57,7 +49,7 @@ def required_on_host(state: State, host_id: int, names: Collection[str]) -> tupl
         _required(each, host.name)
         for each in state.volumes.values()
         if each.name in names and each.environment_id == host.environment_id and each.host_id in (host_id, None)
-        if each.removed is None and (_holds_data(each) or (each.kind == "anonymous" and not each.is_disposable))
+        if _holds_data(each)
     )
 
 
@@ -67,8 +59,7 @@ def _holds_data(volume: Volume) -> bool:
 
 
 def _required(volume: Volume, host: str) -> ExpectedData:
-    message = _describe_loss(volume.name, host, volume.path)
-    return ExpectedData(volume.name, message, volume if volume.content == "data" else None)
+    return ExpectedData(volume.name, _describe_loss(volume.name, host, volume.path), volume)
 
 
 def _describe_loss(name: str, host: str, path: str) -> str:

@@ -177,4 +177,4 @@ def after_move(state: State, source: Host, target: Host, group: MigrationGroup) 
 
 def rehomed(row: Volume, host_id: int) -> Volume:
     """Return a volume whose files have been put on a host, which has yet to look at them."""
-    return replace(row, host_id=host_id, content="data" if row.kind == "anonymous" else "unknown", inode=0)
+    return replace(row, host_id=host_id, content="unknown", inode=0)

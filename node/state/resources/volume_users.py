@@ -129,7 +129,7 @@ def with_anonymous_rows(txn: Txn, row: Container) -> Container:
         # Of the containers that have it through `volumes_from`, the provider passes it on.
         providers = provider_names(row.launch, unit_by_name(service.launch, service.sidekicks)) if service else ()
         if old is None or (old.kind == "anonymous" and old.sidekick not in providers):
-            volume = replace(volume, path=path, sidekick=row.sidekick, content="data", owner=row.stack_id or 0)
+            volume = replace(volume, path=path, sidekick=row.sidekick, owner=row.stack_id or 0)
             slot = {"service_ids": (service.id,), "number": slot_number(service.launch, row.number)} if service else {}
             txn.put(replace(volume, **slot))
     return replace(row, volume_ids=tuple(sorted(ids)))
