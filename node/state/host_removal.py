@@ -26,11 +26,17 @@ class HostData(NamedTuple):
 def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
     """Return the data that would be lost with a host, sorted by kind and name. Scans all volumes and containers.
 
-    A host that is down may have written since it last said that a volume is empty.
+    Copies between which a user has yet to choose count. A host that is down may have written since it last said that a
+    volume is empty.
     """
     host, shared = state.hosts[host_id], shared_folders(state.settings)
-    rows = (row for row in state.volumes.values() if row.host_id == host_id and row.state == "bound")
-    kept = [row for row in rows if not (row.is_disposable or is_within(row.name, shared))]
+    rows = (
+        row
+        for row in state.volumes.values()
+        if row.state != "released" and host_id in (row.host_id, *row.found_host_ids)
+    )
+    relied_on = (row for row in rows if not (row.is_disposable or is_within(row.name, shared)))
+    kept = {row.name: row for row in sorted(relied_on, key=lambda row: row.state == "bound")}.values()
     holders = {row.id: list[int]() for row in kept}
     for container in (row for row in state.containers.values() if row.host_id == host_id and row.removed is None):
         for volume_id in holders.keys() & container.volume_ids:

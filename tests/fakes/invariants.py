@@ -279,8 +279,7 @@ def contents(allocations: Allocations) -> dict[str, Any]:
         "rows_on_host",
         "images",
         "of_service_on_host",
-        "volumes",
-        "volumes_of_service",
+        "holders",
     )
     for name in names:
         said[name] = {key: value for key, value in getattr(allocations, name).items() if value}

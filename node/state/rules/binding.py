@@ -107,7 +107,7 @@ class VolumeBinder:
         own, mode = self._own(need.name), self.unit.mode
         if not need.is_kept:
             return [] if mode == "request" else [self._beside_writers(need.name)]
-        if mode in ("per-host", "global") and replaced_on in _hosts(own) and self.unit.allows(self._host(replaced_on)):
+        if mode in ("per-host", "global") and replaced_on in _hosts(own):
             return []
         found = frozenset[int]()
         if self.needs_search(need):

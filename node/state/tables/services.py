@@ -323,9 +323,10 @@ def _check_scaled_writers(txn: Txn, before: Service, service: Service) -> None:
     shared, stack = shared_folders(txn.settings), txn.table(Stack)[service.stack_id].name
     check_writers(service, shared, stack=stack)
     if (upgrade := service.upgrade) is not None:
+        launches = launches_of(service.launch, service.sidekicks)
         previous = msgspec.structs.replace(service, launch=upgrade.previous, sidekicks=upgrade.previous_sidekicks)
         try:  # A label that permits several writers describes the program, and so the previous version too.
-            check_writers(previous, shared, stack=stack, is_new=accepts_writers(service.launch))
+            check_writers(previous, shared, stack=stack, is_new=all(map(accepts_writers, launches)))
         except RefusedError as error:
             raise RefusedError("Conflict", f"finish the upgrade first: after a rollback, {error}", "scale") from None
 

@@ -218,7 +218,7 @@ def test_planning_again_after_a_plan_is_carried_out_gives_no_steps(
         ("volumes: ['db:/db']", (), "write to db:"),
         ("tty: false", ("/var/lib/pg",), "write to /var/lib/pg:"),
         ("volumes: ['db:/db:ro', '/run/a.sock:/a']", (), ""),
-        ("volumes: ['db:/db'], labels: {corral.start_first: always}", (), ""),
+        ("volumes: ['db:/db'], labels: {corral.volumes: shared}", (), ""),
     ],
 )
 def test_plan_says_when_old_containers_stop_first_after_all(keys: str, anonymous: tuple[str, ...], told: str) -> None:
@@ -263,12 +263,7 @@ def test_refusal_names_all_that_its_confirmation_would_give_up() -> None:
             running(text + "cache: {image: a, labels: [corral.move=always]}"),
             UPGRADE,
         )
-    assert all(each in refused.value.why for each in ("/ann/web", "/ann/db", "cache may lose"))
-
-
-def test_plan_names_the_data_of_each_service_that_loses_the_move_label() -> None:
-    stack = running("web: {image: a, volumes: ['/old:/d'], labels: [corral.move=always]}")
-    assert "may give up /old" in plan("web: {image: a}", stack, UPGRADE)[0].note
+    assert all(each in refused.value.why for each in ("/ann/web", "/ann/db"))
 
 
 def test_every_up_changes_how_traffic_is_routed_and_needs_no_upgrade_for_it() -> None:

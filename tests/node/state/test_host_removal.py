@@ -1,12 +1,12 @@
 """A host that holds data is removed only for a person who gives the data up."""
 
-import msgspec
 import pytest
 
 from node.commands import Batch, RemoveHost, RemoveService
 from node.model import Refused, State, history_id
 from node.state.apply import apply
 from tests.fakes.states import done, launch
+from tests.node.plan.leader.placement.test_volumes import written
 from tests.node.plan.leader.services.test_lifecycle import settled, shop
 
 
@@ -28,9 +28,7 @@ def test_host_with_data_stays_unless_it_is_given_up_and_the_history_names_it(nam
 
 
 def test_anonymous_volume_is_named_by_its_path() -> None:
-    state = running()
-    row = msgspec.structs.replace(state.containers[1], anonymous_volumes={"/var/lib/pg": "a" * 64})
-    assert "VOLUME /var/lib/pg (shop/web)" in refusal(msgspec.structs.replace(state, containers={1: row}))
+    assert "VOLUME /var/lib/pg (shop/web)" in refusal(written(running()))
 
 
 def test_volume_of_a_removed_service_still_counts() -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from node.capabilities.monitoring.plan.forecast import ForecastInputs, Impact, Scenario, forecast
 from node.commands import DeactivateService, MarkHostDown, RemoveService, StartRun, UpdateRun, UpdateService
-from node.model import DEFAULT_ENVIRONMENT_ID, Domain, HealthCheck, Schedule, State, TaskVolume, VolumeTask
+from node.model import DEFAULT_ENVIRONMENT_ID, Domain, HealthCheck, Schedule, State
 from node.state.jobs import START_ONCE
 from node.state.rules.affinity import GLOBAL_LABEL, HOST_LABEL
 from tests.fakes.states import done, launch, node_id, with_service
@@ -60,12 +60,8 @@ def test_service_with_data_stays_down_and_its_backup_is_dated() -> None:
     state = with_data()
     (found,) = effects(state, 1)
     assert (found.what, found.is_outage) == ("shop_web_1 stays down with its data: rows (no backup)", True)
-    volumes = (TaskVolume(title="rows", name="rows"),)
-    task = VolumeTask(
-        id=1, uuid="u", created=0, environment_id=DEFAULT_ENVIRONMENT_ID, host_id=1, operation="backup", volumes=volumes
-    )
-    tasks = {1: replace(task, finished=NOW - 3 * 3_600_000), 2: replace(task, id=2, finished=NOW, has_failed=True)}
-    (found,) = effects(replace(state, volume_tasks=tasks), 1)
+    saved = {key: replace(row, backed_up_at=NOW - 3 * 3_600_000) for key, row in state.volumes.items()}
+    (found,) = effects(replace(state, volumes=saved), 1)
     assert "rows (last backup 3 h ago)" in found.what
     assert "`node volume rescue h1 --to HOST`" in found.advice
     assert effects(state, 2) == []

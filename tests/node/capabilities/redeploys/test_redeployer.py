@@ -18,7 +18,7 @@ from node.model import UNRESOLVED, Confinement, Container, ImageBuild, RefusedEr
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.tables.redeploys import MAX_WEBHOOKS
 from tests.fakes.replica import FakeReplica
-from tests.fakes.states import grown, launch, node_id, seen_as_wanted, with_service, with_stack
+from tests.fakes.states import grown, launch, node_id, searches, seen_as_wanted, with_service, with_stack
 from tests.node.api.client import Answer, Client
 
 BROKEN = 666
@@ -62,6 +62,8 @@ class Shop:
         while True:
             await trio.sleep(0.5)
             replica.now += 500
+            for search in searches(replica.state):
+                replica.apply(search)
             for command in planner.round(
                 replica.state, ClusterView({}, frozenset()), replica.now, replica.rng
             ).commands:

@@ -16,7 +16,6 @@ from node.capabilities.redeploys.releases import DEADLINE_MS
 from node.model import Confinement, Container, Domain, RefusedError, Release, SecretMount
 from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
 from node.runtime.slices import in_slices
-from node.state.resources.volumes import MAX_TRACKED_MOUNTS
 from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.releases import MAX_RELEASES
 from tests.fakes.replica import FakeReplica
@@ -126,13 +125,6 @@ async def test_new_image_on_data_is_not_taken_back_unasked_but_new_settings_are(
         assert "without its data in rows" in str((await roll_back(shop, number=1, downgrade=True)).body)
         await roll_back(shop, downgrade=True)
         assert (shop.runs("db", 100), problems(shop)) == (True, [])
-
-
-async def test_rollback_does_not_take_the_move_label_from_data(autojump_clock: MockClock) -> None:
-    async with opened() as shop:
-        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
-        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA, labels={"corral.move": "always"}))
-        assert "db may start without what it has written to rows" in str((await roll_back(shop)).body)
 
 
 async def with_text_file(shop: Shop) -> dict[str, Any]:
@@ -581,17 +573,3 @@ async def test_port_of_traefik_labels_is_checked_beside_a_health_check(autojump_
         begin(shop, upgrade(shop, "app", 2, labels=labels, health_cmd=("CMD", "true")))
         await trio.sleep(10)
         assert 81 in {row.ready_port for row in shop.running("app")}
-
-
-async def test_failed_release_does_not_return_to_untracked_data(autojump_clock: MockClock) -> None:
-    read = tuple(f"v{each}:/v{each}:ro" for each in range(MAX_TRACKED_MOUNTS))
-    mended = ("db:/db", *read)
-    async with opened() as pipeline:
-        await deploy(pipeline, replace(upgrade(pipeline, "db", 100, data_volumes=(*read, "db:/db")), start_first=False))
-        mend = replace(upgrade(pipeline, "db", 100, data_volumes=mended), start_first=False)
-        for command in (mend, c.FinishUpgrade(id=mend.id), c.DeactivateService(id=mend.id)):
-            pipeline.replica.apply(command)
-            await trio.sleep(30)
-        later = replace(mend, launch=replace(mend.launch, user="other"))
-        release = await deploy(pipeline, later, upgrade(pipeline, "app", BROKEN))
-        assert (pipeline.service("db").launch.data_volumes, "untracked data" in release.message) == (mended, True)

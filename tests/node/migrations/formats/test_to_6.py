@@ -43,13 +43,15 @@ def test_no_container_is_replaced(number: int) -> None:
 
 
 @pytest.mark.parametrize(("number", "name"), [(4, "erased"), (4, "each"), (5, "erased")])
-def test_service_whose_record_was_erased_waits_for_a_pin(number: int, name: str) -> None:
+def test_service_whose_record_was_erased_waits_for_a_choice(number: int, name: str) -> None:
     state = migrated(number)
     waiting = started(state, name)
-    assert (hosts_of(waiting, name), "node compose up --on" in str(service(waiting, name).message)) == (set(), True)
+    assert (hosts_of(waiting, name), "node volume bind" in str(service(waiting, name).message)) == (set(), True)
     config = service(state, name).launch
     pinned = upgraded(state, name, replace(config, labels=pinned_to("h2", config.labels)))
     assert hosts_of(started(pinned, name), name) == {2}
+    names = [row.name for row in state.volumes.values() if service(state, name).id in row.service_ids]
+    assert hosts_of(after(waiting, *(c.BindVolume(name=each, host_id=3) for each in names)), name) == {3}
 
 
 def test_each_host_that_may_have_the_data_lists_it() -> None:
@@ -70,22 +72,21 @@ def test_data_that_was_never_used_is_not_awaited() -> None:
 def test_records_are_trusted_once_the_hosts_were_searched() -> None:
     state = stored(5)
     del state["cluster"]["awaits_data_search"]
-    assert not any(host.unconfirmed_users for host in decoded(state).hosts.values())
+    assert all(row.state != "unbound" for row in decoded(state).volumes.values())
 
 
 def test_outdated_copy_gets_no_record() -> None:
     state = stored(5)
     state["hosts"][1]["outdated_volumes"] = ["erased"]
-    assert [(row.name, row.host_id, row.service_ids) for row in decoded(state).volumes.values()] == [
-        ("/srv/erased", 1, (1,))
-    ]
+    found = {row.name: row.found_host_ids for row in decoded(state).volumes.values() if row.state == "unbound"}
+    assert found == {"/srv/erased": (1, 2, 3), "erased": (2, 3)}
 
 
 def test_data_that_was_given_up_with_its_host_is_not_awaited() -> None:
     state = stored(4)
     state["hosts"][2] |= {"state": "removed", "removed": 1}
     to_5.migrate(state)
-    assert not any("recent" in host.unconfirmed_users for host in decoded(state).hosts.values())
+    assert all((row.name, row.state) != ("recent", "unbound") for row in decoded(state).volumes.values())
 
 
 def test_mark_of_an_unwritten_volume_becomes_its_field() -> None:
@@ -103,14 +104,14 @@ def test_seed_keeps_its_place_among_the_secrets_and_is_a_problem_until_the_next_
     assert ("seed-retired" in problems(state), hosts_of(state, "seeded")) == (False, {1})
 
 
-def test_label_that_gives_up_the_data_of_another_container_is_suspended() -> None:
+def test_label_that_gives_up_the_data_of_another_container_is_removed() -> None:
     state = migrated(4)
-    assert "shop/heir/files is suspended" in problems(state)["label-suspended"]
+    assert not any("corral.move" in each.launch.labels for each in service(state, "heir").sidekicks)
     [home] = hosts_of(state, "heir")
     assert hosts_of(after(state, c.DrainHost(id=home or 0)), "heir") == {home}
 
 
-def test_service_with_a_suspended_label_does_not_return_to_an_earlier_copy() -> None:
+def test_service_whose_label_was_removed_does_not_return_to_an_earlier_copy() -> None:
     state = migrated(4)
     [home] = hosts_of(state, "heir")
     stopped = after(done(state, c.UpdateService(id=service(state, "heir").id, scale=0)))

@@ -21,7 +21,6 @@ from tests.node.state.rules.test_kept_data import refusal
 from tests.node.state.rules.test_single_writer import DATA, PER_HOST, database
 
 DISPOSABLE = {"labels": {"corral.move": "always"}}
-CONSENT = {"corral.volumes_from": "disposable"}
 SCALE_UP = c.UpdateService(id=1, scale=2)
 
 
@@ -49,8 +48,8 @@ def test_own_mount_wins_at_a_path_and_then_the_provider_that_is_listed_last() ->
     ("provider", "server", "is_refused"),
     [
         (SHARED, {}, True),
-        (DISPOSABLE, {"labels": CONSENT}, True),
-        (DISPOSABLE, {"labels": CONSENT | PER_HOST}, True),
+        (DISPOSABLE, {}, True),
+        (DISPOSABLE, {"labels": PER_HOST}, False),
         (SHARED | NFS, {"labels": PER_HOST}, True),
         (SHARED, {"labels": PER_HOST}, False),
         (SHARED, SHARED, False),
@@ -113,5 +112,5 @@ def test_other_providers_for_anonymous_data_need_consent(before: LaunchConfig, a
 
 
 def test_label_of_a_provider_does_not_let_an_upgrade_exchange_the_volume() -> None:
-    upgrade = c.UpgradeService(id=1, **unit(DISPOSABLE | {"data_volumes": ("other:/data",)}, labels=CONSENT))
+    upgrade = c.UpgradeService(id=1, **unit(DISPOSABLE | {"data_volumes": ("other:/data",)}))
     assert "without its data in db" in refusal(settled(database(**unit({}))), upgrade)

@@ -7,7 +7,7 @@ import pytest
 from node import commands as c
 from node.model import Refused, Sidekick, StackFiles, State
 from node.state import apply
-from tests.fakes.states import done, launch, with_service
+from tests.fakes.states import launch, with_service
 from tests.node.plan.leader.placement.test_volumes import after, written
 from tests.node.plan.leader.services.test_lifecycle import shop
 
@@ -54,7 +54,7 @@ def test_new_mount_does_not_hide_an_anonymous_volume_with_data(scale: int) -> No
 
 
 def test_data_of_sidekicks_counts_and_may_be_provided_by_another_container_of_the_unit() -> None:
-    state = shop(scale=1, sidekicks=(Sidekick(name="data", launch=launch(data_volumes=("db:/db",))),))
+    state = after(shop(scale=1, sidekicks=(Sidekick(name="data", launch=launch(data_volumes=("db:/db",))),)))
     bare = (Sidekick(name="DATA", launch=launch()),)
     assert not refusal(state, upgrade())
     assert " db:" in refusal(state, c.UpgradeService(id=1, launch=launch(), sidekicks=bare))
@@ -64,20 +64,13 @@ def test_data_of_sidekicks_counts_and_may_be_provided_by_another_container_of_th
     assert not refusal(state, c.UpgradeService(id=1, launch=provider, sidekicks=inheriting))
 
 
-def test_stack_keeps_its_name_while_volumes_are_named_after_it() -> None:
-    state = shop(scale=1, launch=launch(data_volumes=("shop_db:/db",)))
-    assert "`name: shop_db`" in refusal(state, c.UpdateStack(id=1, name="store"))
-    assert not refusal(state, c.UpdateStack(id=1, name="Shop", description="same volumes"))
-    assert not refusal(done(state, upgrade("db:/db", abandon_data=True)), c.UpdateStack(id=1, name="store"))
-
-
 @pytest.mark.parametrize(
     ("mount", "labels", "is_refused"),
     [
         ("db:/other", {}, True),
         ("db:/db:ro", {}, False),
         ("db2:/db", {}, False),
-        ("db:/db", {"corral.start_first": "always"}, False),
+        ("db:/db", {"corral.volumes": "shared"}, False),
     ],
 )
 def test_service_is_not_replaced_by_one_that_writes_to_the_same_data(

@@ -159,7 +159,8 @@ def test_one_volume_with_several_writers_does_not_excuse_another() -> None:
     assert "would write to db" in refusal(
         state, c.UpgradeService(id=1, launch=launch(data_volumes=("logs:/logs", *DATA)))
     )
-    assert done(state, c.UpgradeService(id=1, launch=launch(data_volumes=("next:/logs",)), abandon_data=True))
+    declared = done(state, c.UpdateService(id=1, shared_volumes=("logs", "db")))
+    assert done(declared, c.UpgradeService(id=1, launch=launch(data_volumes=("logs:/logs", *DATA))))
 
 
 POSTGRES = launch(image_uuid="docker:postgres:17", data_volumes=("db:/var/lib/postgresql/data",))

@@ -600,7 +600,8 @@ async def test_live_backup_does_not_count_if_a_writer_arrives_after_the_request(
     def deploy_if(moment: str) -> None:
         if moment == arrival:
             replica.restore(with_service(replica.state, "late", scale=1, **writing("spool")))
-            replica.apply(Batch(commands=tuple(plan(replica.state, ClusterView(), replica.now, replica.rng))))
+            for _ in ("search", "placement"):
+                replica.apply(Batch(commands=plan(replica.state, ClusterView(), replica.now, replica.rng)))
         replica.now += 1
 
     deploy_if("before the request")

@@ -235,7 +235,7 @@ def test_run_that_is_due_during_a_move_of_its_volume_waits_for_the_move() -> Non
     report = c.ReportVolumeMove(node=node_id(1), uuid="move", step="copying")
     cluster.apply(c.Batch(commands=(report, replace(report, step="stopping"))))
     cluster.wait(12 * HOUR)
-    assert cluster.last.message.endswith(": wait for the move, which `node volume moves` shows")
+    assert ": rows is being moved: see `node volume moves`" in cluster.last.message
     assert "outdated" not in cluster.last.message
     cluster.apply(replace(report, step="done"))
     cluster.wait(0)
@@ -280,8 +280,8 @@ def test_run_that_could_not_start_leaves_the_job_in_the_backups_of_its_environme
     cluster.wait(0)
     for status in ("exited", "error"):
         cluster.apply(c.StartRun(id=job_id))
-        for command in plan(cluster.state, cluster.view, cluster.now, cluster.rng):
-            cluster.apply(command)
+        for _ in ("search", "placement"):
+            cluster.apply(c.Batch(commands=plan(cluster.state, cluster.view, cluster.now, cluster.rng)))
         row = cluster.state.containers[cluster.state.services[job_id].runs[-1].container_id or 0]
         seen = replace(row.seen, status=status, starts=int(status == "exited"), exit_code=0)
         report = c.Observation(container_id=row.id, seen=seen)

@@ -104,7 +104,7 @@ def test_upgrade_that_is_to_start_first_stops_first_on_the_same_host(commands: C
     assert (service.state, service.upgrade and service.upgrade.start_first) == ("upgraded", False)
 
 
-@pytest.mark.parametrize("labels", [DISPOSABLE, {"corral.start_first": "always"}])
+@pytest.mark.parametrize("labels", [DISPOSABLE, {"corral.volumes": "shared"}])
 def test_label_lets_an_upgrade_start_first(labels: dict[str, str]) -> None:
     states = history(started(), replace(START_FIRST, launch=launch(labels=labels)))
     assert (states[-1].services[1].state, all(map(running, states))) == ("upgraded", True)

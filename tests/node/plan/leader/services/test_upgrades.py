@@ -294,7 +294,8 @@ def test_automatic_rollback_spares_only_a_container_that_may_be_initializing_its
     cluster = Cluster(scale=1)
     database = launch(data_volumes=("db:/db",))
     cluster.do(UpgradeService(id=1, launch=database, roll_back_after_ms=PATIENCE, monitor_ms=monitor_ms))
-    cluster.step()
+    for _ in ("search", "placement"):
+        cluster.step()
     row = cluster.rows[-1]
     for fields in reports:
         seen = Observation(container_id=row.id, seen=msgspec.structs.replace(row.seen, **fields))
