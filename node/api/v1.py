@@ -38,6 +38,7 @@ from node.api.definitions.stack_plans import (
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
 from node.api.pages import explorer
+from node.api.required_volumes import check_required_volumes
 from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_archive, send_package
 from node.api.resources.compression import Compressor
@@ -422,11 +423,12 @@ class Api:
         confinement = call.confinement if change.definition is not PROJECT else None
         command = _with_fields(command, who=who, is_restricted=is_restricted, confinement=confinement)
         try:
+            is_privileged = not is_restricted and confinement is None
+            await check_required_volumes(call, command, is_privileged=is_privileged)
             if asks_for_plan(call):
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
                     return 200, render(call, STACK_PLAN, plan)
-            is_privileged = not is_restricted and confinement is None
             await check_no_compose_project(call, command, is_privileged=is_privileged)
             done = await self._replica.submit(command)
         except RefusedError as refused:

@@ -18,6 +18,7 @@ from node.compose.project import Project, named_volumes, with_launches
 from node.model import LaunchConfig, SecretMount, ServiceConfig
 from node.model.folder_archives import ArchiveEntry, write_archive
 from node.state.resources.volumes import is_folder, is_within
+from node.state.rules.engine import NO_CREATE
 from node.state.units import launches_of, resolve_sidekick_name
 
 SECRET_NAME = re.compile(r"([a-z0-9-]+)\.(?:copy|seed|files)\.[\w.-]*\.[0-9a-f]{8}")
@@ -80,6 +81,8 @@ class RelativeMount:
     access: set[str] = field(default_factory=set)
     """What the mounts say: `ro`, `rw`, or "" for neither."""
     is_inherited_or_nested: bool = False
+    must_exist: bool = False
+    """Whether a mount says `create_host_path: false`."""
     source: str = ""
     """The volume, or the folder of a host; empty for a copy."""
     mount: SecretMount | None = None
@@ -153,6 +156,7 @@ def _find_mounts(project: Project, context: MountContext) -> list[RelativeMount]
             if each := found.get(path):
                 each.targets.add((config.name, target))
                 each.access |= {"ro", "rw"}.intersection(options) or {""}
+                each.must_exist |= NO_CREATE in options
                 each.is_inherited_or_nested |= _is_inherited_or_nested(config, launch, target)
     return [each for each in found.values() if each.targets]
 
@@ -263,7 +267,7 @@ def _check_missing(each: RelativeMount, running: SecretMount | None) -> None:
     """Raise RelativeMountError unless an empty folder can stand for a missing path."""
     is_named_as_file = any(map(FILE_NAME.search, (each.path, *(target for _, target in each.targets))))
     had_content = running and (running.kind != "project-folder" or (running.image and not each.source))
-    if had_content or (is_named_as_file and not running):
+    if had_content or ((is_named_as_file or each.must_exist) and not running):
         problem = f"{each.shown} is missing, and an empty folder would be mounted in its place"
         raise RelativeMountError(problem, "create the file or folder")
 

@@ -14,6 +14,7 @@ from node.model import LaunchConfig, ServiceConfig, ServiceNetwork
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
 from node.state.rules.backups import backup_labels, own_settings, without_backup_labels
+from node.state.rules.engine import without_no_create
 from node.state.service_kinds import has_no_image
 from node.state.traffic.domains import without_hashes
 
@@ -138,6 +139,8 @@ def _links(service: ComposeService) -> dict[str, Any]:
 
 def _keys(config: ServiceConfig, launch: LaunchConfig) -> dict[str, Any]:
     keys = launch_keys(config, launch) | rancher_keys(launch)
+    if "volumes" in keys:  # That a source must exist is no reason to replace containers which have it.
+        keys["volumes"] = list(map(without_no_create, launch.data_volumes))
     keys["volume_options"] = msgspec.to_builtins(launch.volume_options)
     if "ports" in keys:
         implied = "" if launch.is_balancer else "/tcp"

@@ -14,6 +14,7 @@ import msgspec
 
 from node.compose.project import HASH, selector_labels
 from node.model import LaunchConfig, ServiceConfig, Sidekick
+from node.state.rules.engine import without_no_create
 from node.state.rules.published import parse_port
 from node.state.service_kinds import KINDS
 
@@ -51,7 +52,7 @@ def with_hashes(config: ServiceConfig, health_checks: Mapping[str, Mapping[str, 
 
 
 def _hashed(launch: LaunchConfig, **more: Any) -> LaunchConfig:
-    volumes = launch.data_volumes
+    volumes = list(map(without_no_create, launch.data_volumes))
     ports = sorted(launch.ports, key=lambda text: (parse_port(text).private, parse_port(text).protocol))
     fields = {
         **{name: getattr(launch, name) for name in _VERBATIM_FIELDS},

@@ -154,7 +154,8 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     },
     "service.volumes.bind": {
         **_honoured("propagation selinux"),
-        **_ignored("create_host_path recursive", "missing folders are made, and mounts below them are included"),
+        **_honoured("create_host_path", "with `false`, a path that no host has is refused"),
+        **_ignored("recursive", "mounts below the folder are included"),
     },
     "service.volumes.volume": {
         **_honoured("nocopy"),
@@ -206,9 +207,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     },
     "volumes": {
         **_honoured("name driver driver_opts"),
-        **_translated(
-            "external", "its name lacks that of the stack; a warning says that hosts make it if it is missing"
-        ),
+        **_honoured("external", "refused if no host has the volume; only a catalog's template gets an empty one"),
         **_ignored("labels", "volumes have no labels here"),
         **_translated("per_container", "a volume without a name: each container has its own, and keeps it in upgrades"),
     },

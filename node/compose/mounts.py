@@ -13,6 +13,7 @@ from node.compose.document import Value, suggest
 from node.compose.keys import read_keys, required
 from node.compose.merging import Tree
 from node.model import DeviceRequest, SecretMount, VolumeOptions
+from node.state.rules.engine import NO_CREATE
 from node.state.rules.secret_references import references_in
 from node.state.secrets import MAX_VALUE_BYTES
 
@@ -66,7 +67,9 @@ class MountParser:
                 volumes.append(target)
             else:
                 name, own = (self._bind_path(source), None) if kind == "bind" else self._volume(source)
-                volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
+                is_required = kind == "volume" and self._must_exist(source) and NO_CREATE not in flags
+                more = f"{flags},{NO_CREATE}".removeprefix(",") if is_required else flags
+                volumes.append(f"{name}:{target}:{more}".removesuffix(":"))
                 options |= {} if own is None else {name: own}
         files = [self._secret(each, section) for section in _FOLDERS if section in raw for each in raw[section].items()]
         secrets = tuple({each.target: each for each in files}.values())
@@ -87,6 +90,10 @@ class MountParser:
             )
         return True
 
+    def _must_exist(self, source: Value) -> bool:
+        """Whether a volume is external. Catalog templates rely on Rancher, which has created those too."""
+        return is_external(self._declared["volumes"].get(source.text(), {})) and not source.source.reading.is_lenient
+
     def _bind_path(self, source: Value) -> str:
         """Return the path of a bind mount, and note those that are relative to the project's folder."""
         if source.text().startswith(("/", "~")):
@@ -99,10 +106,10 @@ class MountParser:
         settings = self._declared["volumes"].get(key)
         if settings is None:
             return key if source.source.is_legacy else self._undeclared(source), None
-        if is_external(settings):
-            settings["external"].warn("if no host has an external volume, an empty one is created")
-        else:
+        if not is_external(settings):
             self.own_volumes.add(self._name(key, settings))
+        elif not self._must_exist(source):
+            settings["external"].warn("if no host has an external volume, an empty one is created")
         driver = read_driver(settings["driver"]) if "driver" in settings else "local"
         options = values.mapping(settings["driver_opts"]) if "driver_opts" in settings and driver else {}
         if driver == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")) and options.get("device"):
@@ -233,6 +240,7 @@ def _long_form(value: Value) -> tuple[str, Value | None, str, str]:
     flags = ["ro"] if "read_only" in settings and values.boolean(settings["read_only"]) else []
     flags += [more[key].text() for key in ("propagation", "selinux") if key in more]
     flags += ["nocopy"] if "nocopy" in more and values.boolean(more["nocopy"]) else []
+    flags += [NO_CREATE] if "create_host_path" in more and not values.boolean(more["create_host_path"]) else []
     flags += [f"size={values.size(more['size'])}"] if "size" in more else []
     flags += [f"mode={values.file_mode(more['mode']):o}"] if "mode" in more else []
     if flags and source is None and kind == "volume":

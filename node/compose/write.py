@@ -31,6 +31,7 @@ from node.compose.units import CONDITIONS
 from node.model import DeviceRequest, Domain, LaunchConfig, SecretMount, ServiceConfig, VolumeOptions
 from node.state.jobs import START_ONCE
 from node.state.rules.backups import without_backup_labels
+from node.state.rules.engine import required_sources, without_no_create
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import format_domain
 from node.state.units import launches_of, resolve_sidekick_name
@@ -55,6 +56,7 @@ VERSION_1 = frozenset({
 })  # fmt: skip
 """The service keys that version 1 of the compose format allows."""
 _CONDITIONS = {ours: theirs for theirs, ours in CONDITIONS.items()}
+_BIND_OPTIONS = {"propagation": "r?(shared|slave|private)", "selinux": "[zZ]"}
 _LINE = re.compile("^(?=.)", re.MULTILINE)
 _FIRST = ("image", "command", "entrypoint", "working_dir", "user", "environment", "links", "external_links")
 
@@ -108,7 +110,8 @@ def _names(services: Collection[ComposeService]) -> set[str]:
 
 
 def _fits_version_1(config: ServiceConfig, entries: Mapping[str, Keys]) -> bool:
-    has_options = any(each.volume_options for each in launches_of(config.launch, config.sidekicks))
+    launches = launches_of(config.launch, config.sidekicks)
+    has_options = any(each.volume_options or required_sources(each) for each in launches)
     return not (has_options or config.has_vip) and all(
         name not in KEYS["file"] and keys.keys() <= VERSION_1 for name, keys in entries.items()
     )
@@ -171,7 +174,7 @@ def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
         "environment": _sorted(launch.environment),
         "net": None if mode == "managed" else mode,
         "networks": launch.net_alias and {"default": {"aliases": sorted(launch.net_alias)}},
-        "volumes": launch.data_volumes,
+        "volumes": [_mount(each) for each in launch.data_volumes],
         "volumes_from": [
             resolve_sidekick_name(each, sidekicks) or config.name for each in launch.data_volumes_from_launch_configs
         ],
@@ -245,6 +248,18 @@ def _duration(milliseconds: int) -> str:
     return f"{milliseconds}ms" if milliseconds % 1000 else f"{milliseconds // 1000}s"
 
 
+def _mount(text: str) -> str | Keys:
+    """Return an entry of `volumes`. Only the long form can say that a folder must exist."""
+    plain = without_no_create(text)
+    if plain == text or not text.startswith("/"):
+        return plain
+    source, target, *rest = plain.split(":")
+    options = "".join(rest).split(",")
+    bind = {key: each for key, pattern in _BIND_OPTIONS.items() for each in options if re.fullmatch(pattern, each)}
+    access = {"read_only": True} if "ro" in options else {}
+    return {"type": "bind", "source": source, "target": target, **access, "bind": bind | {"create_host_path": False}}
+
+
 def _gpu(request: DeviceRequest) -> Keys:
     return {**_non_empty(_sorted(request)), "capabilities": request.capabilities}
 
@@ -286,12 +301,11 @@ def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
         settings = {"name": network.shared_name, "internal": network.is_internal}
         sections.setdefault("networks", {}).setdefault(network.name, {}).update(_non_empty(settings))
     for launch in launches_of(config.launch, config.sidekicks):
-        for name in (each.partition(":")[0] for each in launch.data_volumes if not each.startswith("/")):
+        required = required_sources(launch)
+        for name in launch.named_volumes:
             own = launch.volume_options.get(name, VolumeOptions())
-            values = {"name": name, "driver": own.driver, "driver_opts": _sorted(own.options)}
-            sections.setdefault("volumes", {}).setdefault(name, {}).update(
-                {key: values[key] for key in values if values[key]}
-            )
+            values = {"external": name in required, "driver": own.driver, "driver_opts": _sorted(own.options)}
+            sections.setdefault("volumes", {}).setdefault(name, {"name": name}).update(_non_empty(values))
         for each in launch.secrets:
             sections.setdefault("secrets", {})[each.name] = {"external": True}
 

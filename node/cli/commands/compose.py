@@ -18,6 +18,7 @@ from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import one_off_body, run_container, run_options
 from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
+from node.cli.compose.data import check_required_sources
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
@@ -292,6 +293,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
             deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
         )
     plan = deployment.plan(services, options)
+    check_required_sources(deployment.stack, plan)
     abandons_data = options.abandon_data
     adopted = find_adoptable(deployment, plan, abandons_data=abandons_data, yes=yes or only_plan) if adopts else []
     if abandons_data or adopts:
@@ -343,7 +345,8 @@ def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
     deployment = _load_deployment(session, services, warns=True, deploys=True)
     resolve_built_images(deployment, services, "missing")
-    deployment.up(plan := deployment.plan(services, PlanOptions("create")), starts=False)
+    check_required_sources(deployment.stack, plan := deployment.plan(services, PlanOptions("create")))
+    deployment.up(plan, starts=False)
     _warn_of_unapplied(deployment, plan)
     _finish(deployment, choose_services(deployment.project, services))
 

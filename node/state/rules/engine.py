@@ -24,13 +24,15 @@ OPEN_SYSTEM_PATHS = "systempaths=unconfined"
 
 The Docker daemon does not know it: a client has to translate it into empty lists of masked paths.
 """
+NO_CREATE = "nocreate"
+"""Corral's own mount option for a volume or folder that must exist already. Docker does not know it."""
 
 _VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+\Z")
 _ACCESS = frozenset({"ro", "rw"})
 _PROPAGATION = frozenset({"shared", "slave", "private", "rshared", "rslave", "rprivate"})
 _LABELS = frozenset({"z", "Z"})
 _CONSISTENCY = frozenset({"consistent", "cached", "delegated"})
-_KINDS_OF_OPTIONS = (_ACCESS, _PROPAGATION, _LABELS, _CONSISTENCY, frozenset({"nocopy"}))
+_KINDS_OF_OPTIONS = (_ACCESS, _PROPAGATION, _LABELS, _CONSISTENCY, frozenset({"nocopy"}), frozenset({NO_CREATE}))
 """Groups of mutually exclusive mount options."""
 _PROCESSORS = re.compile(r"[0-9]{1,5}(?:-[0-9]{1,5})?(?:,[0-9]{1,5}(?:-[0-9]{1,5})?)*\Z")
 _SECURITY = frozenset(
@@ -61,6 +63,19 @@ def uses_cluster_dns(launch: LaunchConfig) -> bool:
     return launch.network_mode == "managed" or (
         launch.network_mode in ("host", "bridge") and launch.labels.get(DNS_LABEL) == "true"
     )
+
+
+def without_no_create(mount: str) -> str:
+    """Return an entry of `data_volumes` without the option NO_CREATE."""
+    parts = mount.split(":")
+    options = ",".join(each for each in "".join(parts[2:]).split(",") if each != NO_CREATE)
+    return ":".join(filter(None, (*parts[:2], options)))
+
+
+def required_sources(launch: LaunchConfig) -> set[str]:
+    """Return the volumes and folders that a container mounts with the option NO_CREATE."""
+    mounts = (each.split(":") for each in launch.data_volumes if NO_CREATE in each)
+    return {parts[0] for parts in mounts if NO_CREATE in "".join(parts[2:]).split(",")}
 
 
 def check_for_engine(launch: LaunchConfig) -> None:

@@ -24,13 +24,14 @@ volumes: {data: {}, outer: {external: true}}
 @pytest.fixture
 def shop(compose: Compose, served: Served) -> Compose:
     write(FILE)
+    served.engine.named_volumes["outer"] = EngineVolume("outer", False)
     lines(compose("up -d --on h1"))
     served.engine.named_volumes |= {name: EngineVolume(name, True, 2048) for name in ("shop_data", "outer")}
     return compose
 
 
 def test_down_removes_services_and_up_returns_to_the_host_of_their_volumes(compose: Compose, served: Served) -> None:
-    write(FILE)
+    write(FILE.replace("external: true", "name: outer"))
     lines(compose("up -d --on h3"))
     said = compose("down").err
     assert (states(served), "--on h3" in said) == ({}, True)

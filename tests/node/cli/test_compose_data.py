@@ -1,0 +1,64 @@
+"""What `node compose` checks and says about data before it creates something."""
+
+from pathlib import Path
+
+import pytest
+
+from node.ports import EngineVolume
+from tests.node.cli.conftest import Typed
+from tests.node.cli.served import Served
+from tests.node.cli.test_compose import Compose, compose as compose, lines, running, services, write
+from tests.node.cli.test_compose_folder import hosts_write_secrets as hosts_write_secrets, launch
+
+BIND = "{type: bind, source: SOURCE, target: /b, read_only: true, bind: {selinux: z, create_host_path: false}}"
+REQUIRING = f"""
+services:
+  first: {{image: a}}
+  web: {{image: a, volumes: ["outer:/a", {BIND.replace("SOURCE", "/mnt/b")}]}}
+volumes: {{outer: {{external: true}}}}
+"""
+
+
+def provide(served: Served) -> None:
+    served.engine.named_volumes["outer"] = EngineVolume("outer", False)
+    served.engine.folders["/mnt/b"] = True
+
+
+@pytest.mark.parametrize("line", ["up -d", "up --plan", "create"])
+def test_missing_source_is_refused_before_anything_is_created(compose: Compose, served: Served, line: str) -> None:
+    write(REQUIRING)
+    assert "no host has /mnt/b" in compose(line).err
+    served.engine.folders["/mnt/b"] = True
+    refused = compose(line)
+    assert (refused.code, "docker volume create outer" in refused.err, served.replica.state.stacks) == (1, True, {})
+    provide(served)
+    lines(compose(line))
+
+
+def test_stack_from_before_sources_were_required_keeps_its_containers(compose: Compose, served: Served) -> None:
+    provide(served)
+    write(REQUIRING.replace("external: true", "name: outer").replace(", create_host_path: false", ""))
+    lines(compose("up -d"))
+    before = running(served), services(served)["web"].launch
+    write(REQUIRING)
+    lines(compose("up -d"))
+    assert (compose("diff").code, running(served), services(served)["web"].launch) == (0, *before)
+
+
+def test_export_says_which_sources_must_exist(compose: Compose, served: Served, typed: Typed) -> None:
+    provide(served)
+    write(REQUIRING)
+    lines(compose("create"))
+    typed("stack", "export", "shop", "-o", "exported")
+    text = Path("exported/docker-compose.yml").read_text()
+    assert ("external: true" in text, "create_host_path: false" in text, "nocreate" in text) == (True, True, False)
+    lines(compose("rm -f"))
+    lines(compose("-p shop -f exported/docker-compose.yml create"))
+    assert launch(served).data_volumes == ("outer:/a:nocreate", "/mnt/b:/b:ro,z,nocreate")
+
+
+def test_relative_path_that_must_exist_is_not_replaced_by_an_empty_folder(compose: Compose) -> None:
+    write(f"services: {{web: {{image: a, volumes: [{BIND.replace('SOURCE', './b')}]}}}}")
+    assert "./b is missing, and" in compose("up -d").err
+    Path("b").mkdir()
+    lines(compose("up -d"))
