@@ -1,15 +1,30 @@
 """What `node compose` checks and says about a project's data before it creates a stack, service or container."""
 
 import json
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
+from posixpath import normpath
 
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
 from node.cli.output import clean
 from node.compose.plan import PlanEntry
+from node.model import LaunchConfig
+from node.model.images import split_image
+from node.state.resources.volumes import is_within, may_lose_data
+from node.state.rules.databases import (
+    command_line,
+    data_source,
+    is_known_server,
+)
 from node.state.rules.engine import NO_CREATE, required_sources
 from node.state.units import launches_of
 lazy from node.cli.client import ApiFailure
+
+_WITHOUT_VOLUME = re.compile(r"(?:.*/)?(?:redis:(?![1-7]\b)|valkey:).*")
+"""The repositories and tags of database images that declare no VOLUME. Redis has declared one up to version 7."""
+_NO_SNAPSHOTS = re.compile(r"""--save(?: +(?:""|''))? *(?:--|;|\Z)""")
+_DIRECTORY_OPTION = re.compile(r"""--dir[ =]["']?(/[^\s;&|"']*)""")
 
 
 def check_required_sources(stack: RemoteStack, plan: Sequence[PlanEntry]) -> None:
@@ -31,3 +46,28 @@ def check_required_sources(stack: RemoteStack, plan: Sequence[PlanEntry]) -> Non
         if (error.code, error.body.get("fieldName")) == ("InvalidReference", "dataVolumes"):
             what, _, advice = clean(error.body["detail"]).rpartition(": ")
             raise CliError(what, try_=advice) from None
+
+
+def describe_unsaved_data(plan: Sequence[PlanEntry]) -> Iterator[str]:
+    """Yield a warning for each new database server that keeps its data in the container itself."""
+    for config in (each.wanted.config for each in plan if each.wanted and "create" in each.steps):
+        for name, launch in ((config.name, config.launch), *((each.name, each.launch) for each in config.sidekicks)):
+            if path := _unsaved_directory(launch):
+                yield (
+                    f"{name} loses its data at each upgrade, since {launch.image} declares no volume: add"
+                    f' `volumes: ["{name}-data:{path}"]`, and declare {name}-data; a mere cache can run with --save ""'
+                )
+
+
+def _unsaved_directory(launch: LaunchConfig) -> str:
+    """Return the data directory of a Redis or Valkey server that persists data without a mount for it; else ""."""
+    command, (repository, tag, _) = command_line(launch), split_image(launch.image)
+    if not (_WITHOUT_VOLUME.fullmatch(f"{repository}:{tag}") and is_known_server(launch)) or may_lose_data(launch):
+        return ""
+    if "--sentinel" in command or (_NO_SNAPSHOTS.search(command) and "--appendonly yes" not in command):
+        return ""
+    usual = f"/bitnami/{repository.rpartition('/')[2]}/data" if "bitnami" in repository else "/data"
+    path = option[1] if (option := _DIRECTORY_OPTION.search(command)) else usual
+    targets = (*(normpath(each.split(":")[:2][-1]) for each in launch.data_volumes), *launch.tmpfs)
+    is_mounted = is_within(path, targets) or launch.data_volumes_from_launch_configs or data_source("redis", launch)
+    return "" if is_mounted else path

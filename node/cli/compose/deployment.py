@@ -11,6 +11,7 @@ import msgspec
 
 from node.cli.balancer_reloads import wait_for_stack_routes
 from node.cli.commands.pulls import check_pulled, has_other_build, wait_for_pull
+from node.cli.compose.data import describe_unsaved_data
 from node.cli.compose.files import find_commit
 from node.cli.compose.jobs import Job, errors_about, run_jobs
 from node.cli.compose.report import Report
@@ -158,6 +159,8 @@ class Deployment:
                 self.report.warn(each.warning)
             if each.note:
                 self.report.warn(clean(f"{each.name}: {each.note}"))
+        for warning in describe_unsaved_data(plan):
+            self.report.warn(warning)
 
     def release(self, plan: Sequence[PlanEntry], *, no_deps: bool, before_start: Callable[[], None]) -> None:
         """Apply `plan` as one release, and wait until all its services serve.  The arguments are as for `up`.

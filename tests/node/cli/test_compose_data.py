@@ -62,3 +62,30 @@ def test_relative_path_that_must_exist_is_not_replaced_by_an_empty_folder(compos
     assert "./b is missing, and" in compose("up -d").err
     Path("b").mkdir()
     lines(compose("up -d"))
+
+
+@pytest.mark.parametrize(
+    ("settings", "path"),
+    [
+        ("image: 'redis:8-alpine'", "/data"),
+        ("image: redis, volumes: ['/etc/r.conf:/r.conf:ro']", "/data"),
+        ("image: 'valkey/valkey:7.2', command: 'valkey-server --save 60 1'", "/data"),
+        ("image: bitnami/valkey", "/bitnami/valkey/data"),
+        ("image: redis, command: '--dir /db', volumes: [/data]", "/db"),
+        ("image: redis, command: [--save, '', --appendonly, 'yes']", "/data"),
+        ("image: 'redis:7.4-alpine'", ""),
+        ("image: postgres", ""),
+        ("image: redis, volumes: ['./data:/data']", ""),
+        ("image: redis, volumes: [/data]", ""),
+        ("image: redis, tmpfs: /data", ""),
+        ("image: redis, command: [redis-server, --save, '', --appendonly, 'no']", ""),
+        ("""image: redis, command: [sh, -c, 'redis-server --save ""']""", ""),
+        ("image: redis, command: redis-cli monitor", ""),
+        ("image: redis, labels: {corral.move: always}", ""),
+    ],
+)
+def test_database_without_a_volume_is_warned_of_once(compose: Compose, settings: str, path: str) -> None:
+    write(f"services: {{kv: {{{settings}}}}}")
+    said = [each for each in lines(compose("up -d")) if "loses its data" in each]
+    assert [f'"kv-data:{path}"' in each for each in said] == [True] * bool(path)
+    assert "loses its data" not in str(lines(compose("up -d --force-recreate")))
