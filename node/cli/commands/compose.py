@@ -18,7 +18,7 @@ from node.cli.commands.logs import MAX_LINES, print_logs
 from node.cli.commands.runs import one_off_body, run_container, run_options
 from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
-from node.cli.compose.data import check_required_sources
+from node.cli.compose.data import check_required_sources, one_off_mounts
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
@@ -554,8 +554,9 @@ def run(
     """Run a one-off container with the settings that a service has in the cluster, without its ports and labels."""
     deployment = _load_deployment(session, [service])
     [name] = choose_services(deployment.project, [service])
-    deployment.stack.require(name)
+    mounts = one_off_mounts(deployment.stack, name, deployment.report)
     body = one_off_body(session, session.find("service", f"{deployment.stack.name}/{name}"), words, variables)
+    body["dataVolumes"] = mounts
     has_tty = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
     return run_container(session, body | {"tty": has_tty, "stdinOpen": not own["detach"]}, **own)
 

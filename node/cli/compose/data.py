@@ -5,17 +5,23 @@ import re
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
-from node.cli.compose.stack import RemoteStack
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack, config_of
 from node.cli.errors import CliError
+from node.cli.names import REMOVED_STATES
 from node.cli.output import clean
 from node.compose.plan import PlanEntry
 from node.model import LaunchConfig
 from node.model.images import split_image
-from node.state.resources.volumes import is_within, may_lose_data
+from node.state.resources.volumes import is_within, may_lose_data, mounts_with_targets
 from node.state.rules.databases import (
     command_line,
     data_source,
+    database_kind,
     is_known_server,
+    may_run_server,
+    mounted_data_directory,
+    server_in,
 )
 from node.state.rules.engine import NO_CREATE, required_sources
 from node.state.units import launches_of
@@ -71,3 +77,44 @@ def _unsaved_directory(launch: LaunchConfig) -> str:
     targets = (*(normpath(each.split(":")[:2][-1]) for each in launch.data_volumes), *launch.tmpfs)
     is_mounted = is_within(path, targets) or launch.data_volumes_from_launch_configs or data_source("redis", launch)
     return "" if is_mounted else path
+
+
+def one_off_mounts(stack: RemoteStack, name: str, report: Report) -> list[str]:
+    """Return the mounts for a one-off container of the service `name`.
+
+    A database's image could start a second server, so it gets the data of the stack's running servers read-only.
+    """
+    launch = config_of(stack.require(name)).launch
+    if _database_of(launch) is None:
+        return list(launch.data_volumes)
+    stack.refresh(with_containers=True)
+    servers = {
+        _served_source(config_of(row).launch): row["name"]
+        for row in stack.services.values()
+        if any(each["state"] not in ("stopped", "error", *REMOVED_STATES) for each in row.get("instances") or ())
+    }
+    mounts = []
+    for text in launch.data_volumes:
+        source, target, writes = next(mounts_with_targets([text], with_system=True), ("", "", False))
+        if writes and source in servers:
+            report.info(f"{target} is read-only while {servers[source]} runs: to write there, stop it first")
+        mounts.append(_read_only(text) if writes and source in servers else text)
+    return mounts
+
+
+def _database_of(launch: LaunchConfig) -> str | None:
+    named = server_in(command_line(launch)) or database_kind(launch.image)
+    return named or ("postgres" if "PGDATA" in launch.environment else None)
+
+
+def _served_source(launch: LaunchConfig) -> str | None:
+    """Return the volume or folder with the data directory of a database server; None for other containers."""
+    if (kind := _database_of(launch)) is None or not may_run_server(command_line(launch)):
+        return None
+    return found.source if (found := mounted_data_directory(launch)) else data_source(kind, launch)
+
+
+def _read_only(mount: str) -> str:
+    source, target, *rest = mount.split(":")
+    options = (each for each in "".join(rest).split(",") if each not in ("", "rw"))
+    return f"{source}:{target}:{','.join(('ro', *options))}"

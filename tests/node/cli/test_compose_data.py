@@ -89,3 +89,32 @@ def test_database_without_a_volume_is_warned_of_once(compose: Compose, settings:
     said = [each for each in lines(compose("up -d")) if "loses its data" in each]
     assert [f'"kv-data:{path}"' in each for each in said] == [True] * bool(path)
     assert "loses its data" not in str(lines(compose("up -d --force-recreate")))
+
+
+DATABASE = """
+services:
+  db: {image: postgres, volumes: ["pg:/var/lib/postgresql/data:rw,z", "dumps:/dumps"]}
+  tools: {image: postgres, command: sleep 1d, volumes: ["pg:/pg", "dumps:/dumps"]}
+  web: {image: a, volumes: ["pg:/pg", "media:/media"]}
+volumes: {pg: {}, dumps: {}, media: {}}
+"""
+
+
+@pytest.mark.parametrize(
+    ("before", "service", "mounts"),
+    [
+        ("ps", "db", ("shop_pg:/var/lib/postgresql/data:ro,z", "shop_dumps:/dumps")),
+        ("ps", "tools", ("shop_pg:/pg:ro", "shop_dumps:/dumps")),
+        ("ps", "web", ("shop_pg:/pg", "shop_media:/media")),
+        ("stop db", "db", ("shop_pg:/var/lib/postgresql/data:rw,z", "shop_dumps:/dumps")),
+    ],
+)
+def test_one_off_database_container_only_reads_the_data_of_a_running_server(
+    compose: Compose, served: Served, before: str, service: str, mounts: tuple[str, ...]
+) -> None:
+    write(DATABASE)
+    lines(compose("up -d"))
+    lines(compose(before))
+    said = lines(compose(f"run -d --name once {service} bash"))
+    [row] = (each for each in served.replica.state.containers.values() if each.name == "once")
+    assert (row.launch.data_volumes, str(said).count("is read-only while db runs")) == (mounts, ":ro" in mounts[0])
