@@ -173,6 +173,8 @@ class Project:
     from_stack: tuple[str, ...] = ()
     """The names of the interpolation variables whose values were taken from the deployed stack."""
     folder: str = "/"
+    is_named_after_folder: bool = False
+    """Whether `name` comes from the folder, because no option, variable or file gives one."""
     relative_mounts: Mapping[str, str] = field(default_factory=dict)
     """Maps the source path of each relative bind mount to how the files declare it, or to "" if they do not.
 

@@ -100,7 +100,8 @@ def read_project(given: ComposeInput) -> Project:
     files = ProjectFiles(((each.name, each.content) for each in all_files), given.folder, reading)
     # A Go template needs the stack's variables, so it cannot name the stack.
     parsed = [] if files.has_go_template else files.parse(variables)
-    name = _project_name(given, variables, [top for tops in parsed[:-1] for top in tops])
+    chosen = _chosen_name(given, variables, [top for tops in parsed[:-1] for top in tops])
+    name = stack_name(posixpath.basename(given.folder) if chosen is None else chosen)
     of_stack = _TrackedVariables(given.stack_variables(name))
     variables.maps += [of_stack, files.defaults()]
     variables["COMPOSE_PROJECT_NAME"] = name
@@ -115,7 +116,8 @@ def read_project(given: ComposeInput) -> Project:
     profiles = given.profiles or [each.strip() for each in variables.get("COMPOSE_PROFILES", "").split(",")]
     rancher, active = merger.tree(of_rancher), _active(tree["services"], profiles, given.named)
     project = _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
-    project = with_settings(replace(project, folder=given.folder), [top for tops in documents for top in tops])
+    project = replace(project, folder=given.folder, is_named_after_folder=chosen is None)
+    project = with_settings(project, [top for tops in documents for top in tops])
     return replace(project, from_stack=tuple(sorted(each for each in of_stack if each in of_stack.accessed)))
 
 
@@ -126,11 +128,9 @@ def _default_scheme(variables: ChainMap[str, str]) -> str:
     return "http" if any(each and not each.is_global for each in addresses) else "https"
 
 
-def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: Sequence[Mapping[str, Value]]) -> str:
-    names = (top["name"].text() for top in reversed(documents) if "name" in top)
-    return stack_name(
-        given.name or variables.get("COMPOSE_PROJECT_NAME") or next(names, posixpath.basename(given.folder))
-    )
+def _chosen_name(given: ComposeInput, variables: Mapping[str, str], tops: Sequence[Mapping[str, Value]]) -> str | None:
+    names = (top["name"].text() for top in reversed(tops) if "name" in top)
+    return given.name or variables.get("COMPOSE_PROJECT_NAME") or next(names, None)
 
 
 def _active(services: Mapping[str, Value], profiles: Collection[str], named: Collection[str]) -> set[str]:

@@ -24,6 +24,7 @@ from node.cli.compose.files import FileOptions, check_stack_variables, load_proj
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
 from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.loading import load_with_stack
+from node.cli.compose.renaming import offer_rename
 from node.cli.compose.report import Report, render_planned
 from node.cli.compose.revisions import with_revisions
 from node.cli.compose.stack import has_containers
@@ -134,14 +135,17 @@ def _load_deployment(
     deploys: bool = False,
     where: HostPinning = KEEP_PINNING,
     releases: bool = False,
+    creates: bool = False,
 ) -> Deployment:
     """Read the files and look the stack up; only commands that use the settings of services print warnings.
 
     A command `deploys` if it sends those settings to the cluster. It `releases` if it does so as a release, files
-    of version 1 aside.
+    of version 1 aside. It `creates` if it makes a stack that is missing.
     """
     options: FileOptions = click.get_current_context().obj
     project, stack, report = load_with_stack(session, options, named)
+    if creates and offer_rename(project, stack, report, only_warns=not deploys):
+        project, stack, report = load_with_stack(session, options, named)
     if project.from_stack:
         report.info(f"Variables from stack {project.name} in the cluster: {', '.join(project.from_stack)}")
     if deploys:
@@ -271,7 +275,13 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     options = _plan_options(given, builds=builds, adopts=adopts)
     deploys = not (only_plan or options.rollback)
     deployment = _load_deployment(
-        session, services, warns=not options.rollback, deploys=deploys, where=where, releases=options.is_release
+        session,
+        services,
+        warns=not options.rollback,
+        deploys=deploys,
+        where=where,
+        releases=options.is_release,
+        creates=not (options.rollback or adopts),
     )
     if (
         options.rollback
@@ -343,7 +353,7 @@ def build(session: ApiSession, /, services: tuple[str, ...], **flags: bool) -> N
 @pass_session
 def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
-    deployment = _load_deployment(session, services, warns=True, deploys=True)
+    deployment = _load_deployment(session, services, warns=True, deploys=True, creates=True)
     resolve_built_images(deployment, services, "missing")
     check_required_sources(deployment.stack, plan := deployment.plan(services, PlanOptions("create")))
     deployment.up(plan, starts=False)

@@ -137,6 +137,19 @@ def update(session: ApiSession, stack: str, description: str | None, isolated: b
     session.printer.one(row, f"updated {row['name']}")
 
 
+@command.command("rename", examples=("node stack rename shop store",))
+@click.argument("stack", shell_complete=complete_names("stack"))
+@click.argument("name")
+@output_options()
+@connection_options()
+@pass_session
+def rename(session: ApiSession, stack: str, name: str) -> None:
+    """Give a stack another name, as after renaming its project's folder. It keeps its services and their data."""
+    body, found = {"name": check_name(name, "stack")}, session.find("stack", stack)
+    row = session.client.put(session.path("stack", found.id), body)
+    session.printer.one(row, f"renamed {found.names[0]} to {row['name']}")
+
+
 @command.command("inspect", examples=("node stack inspect web", "node stack inspect web --format '{{.state}}'"))
 @click.argument("stack", shell_complete=complete_names("stack"))
 @output_options()
