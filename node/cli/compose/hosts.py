@@ -107,7 +107,7 @@ def adapt_to_cluster(
     for each in found:
         _check_no_data_left(each, around, stack, volumes)
         report.info(clean(_describe(each)))
-        for warning in _warnings(each, around, is_in_place=bool(host) and host == _own_host(session)):
+        for warning in _warnings(each, is_in_place=bool(host) and host == _own_host(session)):
             report.warn(clean(warning))
     return planned
 
@@ -201,7 +201,7 @@ def _describe(each: RelativeMount) -> str:
     return f"{each.shown} is the volume {each.source}{hint if has_content and not each.declared_as else ''}"
 
 
-def _warnings(each: RelativeMount, around: MountContext, *, is_in_place: bool) -> Iterator[str]:
+def _warnings(each: RelativeMount, *, is_in_place: bool) -> Iterator[str]:
     if is_folder(each.source):
         if each.kind != "missing" and not (is_in_place and each.source == each.path):
             bring = f"`node cp` brings files there, and `x-corral: {{copy: [{each.shown}]}}` makes it a read-only copy"
@@ -210,8 +210,6 @@ def _warnings(each: RelativeMount, around: MountContext, *, is_in_place: bool) -
         yield f"{each.shown} is missing here, so it is an empty folder"
     elif each.source and each.kind == "file" and (each.value or b"").startswith(b"#!"):
         yield f"{each.shown} is a writable script, which cannot be updated while another container runs it: add `:ro`"
-    for left in _hidden_folders(each, around)[:3]:
-        yield f"{each.shown} starts without the data that a host has in {left}: to use that, mount it by this path"
 
 
 def _hidden_folders(each: RelativeMount, around: MountContext) -> list[str]:
@@ -229,10 +227,13 @@ def _check_no_data_left(
     """Raise CliError if a path would start empty although the stack may have left its data in another checkout.
 
     Hosts do not remember whose folder it was. It counts if its checkout is named like the stack, or if nothing uses it
-    and the stack is not new.
+    and the stack is not new; but never if only services of other stacks use it.
     """
-    hidden = _hidden_folders(each, around)
+    hidden, own = _hidden_folders(each, around), {row["id"] for row in stack.services.values()}
     for row in (row for row in volumes if row["name"] in hidden):
+        users = {user["id"] for user in row["usedBy"] if user["kind"] == "service"}
+        if users and users.isdisjoint(own):
+            continue
         left = row["name"]
         is_named_alike = left.endswith(f"/{stack.name}{each.shown.removeprefix('.')}")
         if is_named_alike or (stack.row and not row["usedBy"]):

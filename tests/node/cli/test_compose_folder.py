@@ -181,11 +181,19 @@ def test_folder_that_a_removed_service_has_left_is_not_hidden_by_a_volume(compos
     enter_other_checkout()
     refused = compose("up -d")
     assert (refused.code, f"write {left} in place of ./a" in refused.err) == (1, True)
-    assert "./a starts without the data that a host has" in "".join(lines(compose("-p other up -d")))
+    assert left not in "".join(lines(compose("-p other up -d")))
     for source in (left, "./a"):
         project(f"{source}:/etc/a")
         lines(compose("up -d"))
         assert (launch(served).data_volumes, "h1" in hosts(served)) == ((f"{left}:/etc/a",), True)
+
+
+@pytest.mark.parametrize("folder", ["/opt/x/config", "/opt/shop/config"])
+def test_folder_of_another_stack_is_not_mentioned(compose: Compose, folder: str) -> None:
+    project(f"{folder}:/config")
+    lines(compose("-p other up -d"))
+    project("./config:/config")
+    assert folder not in str(lines(compose("-p shop up -d")))
 
 
 def test_left_folder_of_a_checkout_with_another_name_can_be_given_up(compose: Compose, typed: Typed) -> None:
@@ -217,14 +225,9 @@ def test_only_a_text_file_may_get_a_second_writer(compose: Compose, files: dict[
     assert compose("scale web=2").code == code
 
 
-@pytest.mark.parametrize(("source", "content", "warnings"), [("./a", "text", 0), ("./a", "\0", 1), ("/srv/a", "", 1)])
-def test_new_replicas_are_warned_of_unless_they_share_a_text_file(
-    compose: Compose, source: str, content: str, warnings: int
-) -> None:
-    project(f"{source}:/a", more="scale: 2")
-    put({"a": content})
-    done = compose("up -d")
-    assert (done.code, (done.out + done.err).count("corrupts a database")) == (0, warnings)
+def test_replicas_of_the_files_share_a_path_without_a_warning(compose: Compose) -> None:
+    project("./media:/media", more="scale: 2")
+    assert "corrupts" not in str(lines(compose("up -d")))
 
 
 @pytest.mark.parametrize(("source", "content", "warnings"), [("./a", "text", 0), ("./a", "\0", 1), ("/srv/a", "", 1)])
