@@ -81,6 +81,8 @@ class RelativeMount:
     access: set[str] = field(default_factory=set)
     """What the mounts say: `ro`, `rw`, or "" for neither."""
     is_inherited_or_nested: bool = False
+    writer: tuple[str, str, str] | None = None
+    """The service, the sidekick or "", and the path in the container of the first mount without `:ro`."""
     must_exist: bool = False
     """Whether a mount says `create_host_path: false`."""
     source: str = ""
@@ -156,22 +158,27 @@ def _find_mounts(project: Project, context: MountContext) -> list[RelativeMount]
             if each := found.get(path):
                 each.targets.add((config.name, target))
                 each.access |= {"ro", "rw"}.intersection(options) or {""}
+                if each.writer is None and "ro" not in options:
+                    each.writer = config.name, _sidekick_name(config, launch), target
                 each.must_exist |= NO_CREATE in options
                 each.is_inherited_or_nested |= _is_inherited_or_nested(config, launch, target)
     return [each for each in found.values() if each.targets]
 
 
+def _sidekick_name(config: ServiceConfig, launch: LaunchConfig) -> str:
+    return next((each.name for each in config.sidekicks if each.launch is launch), "")
+
+
 def _is_inherited_or_nested(config: ServiceConfig, launch: LaunchConfig, target: str) -> bool:
     """Whether another container inherits the mount, or something is mounted below it: plain secrets allow neither."""
     names = [each.name for each in config.sidekicks]
-    own = next((each.name for each in config.sidekicks if each.launch is launch), "")
     launches = launches_of(config.launch, config.sidekicks)
     lenders = {
         resolve_sidekick_name(name, names) or "" for each in launches for name in each.data_volumes_from_launch_configs
     }
     volumes = (posixpath.normpath(each.split(":")[:2][-1]) for each in launch.data_volumes)
     places = ("/etc/resolv.conf", *volumes, *launch.tmpfs, *(each.target for each in launch.secrets))
-    return own in lenders or sum(is_within(place, [target]) for place in places) > 1
+    return _sidekick_name(config, launch) in lenders or sum(is_within(place, [target]) for place in places) > 1
 
 
 def may_be_checkout_of(folder: str, each: RelativeMount) -> bool:

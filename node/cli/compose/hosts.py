@@ -4,6 +4,8 @@ Pinning keeps all services of the stack (the deployed project) on one host. node
 of relative paths.
 """
 
+import os
+import shlex
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -104,9 +106,12 @@ def adapt_to_cluster(
         raise CliError(clean(error.args[0]), try_=clean(error.args[1])) from None
     except RefusedError as error:
         raise CliError("the files beside the compose file cannot travel", clean(error.refused.message)) from None
+    hosts = _hosts(session)
     for each in found:
         _check_no_data_left(each, around, stack, volumes)
-        report.info(clean(_describe(each)))
+        homes = {row["hostId"] for row in volumes if row["name"] == each.source}
+        where_is = ", ".join(sorted(name for key, name in hosts.items() if key in homes)) or host
+        report.info(clean(_describe(each, project.name, where_is)))
         for warning in _warnings(each, is_in_place=bool(host) and host == _own_host(session)):
             report.warn(clean(warning))
     return planned
@@ -190,15 +195,22 @@ def _hosts_of(stack: RemoteStack) -> dict[str, set[str]]:
     return found
 
 
-def _describe(each: RelativeMount) -> str:
+def _describe(each: RelativeMount, stack: str, host: str) -> str:
+    """Say what becomes of a path. `host` is where its volume is, or empty if that is not known yet."""
     if not each.source:
         hint = "; `:rw` makes it writable" if each.is_written and not each.declared_as else ""
         return f"{each.shown} travels as a read-only copy{hint}"
     if is_folder(each.source):
         return f"{each.shown} is mounted in place: {each.source} of its host"
+    place = f"{each.shown} is the volume {each.source}{host and f' on {host}'}"
+    if each.writer and each.kind != "file" and each.value in (None, b"", MAGIC):
+        # Files that are fetched into the path itself would travel back with the next release.
+        service, sidekick, target = each.writer
+        container = f"{stack}_{service}_{sidekick}_1" if sidekick else f"{stack}/{service}"
+        fetch = shlex.join(("node", "cp", f"{container}:{target}/.", f"{os.path.basename(each.path)}-copy"))
+        return f"{place}; what containers write there does not appear here: `{fetch}` fetches it"
     hint = "; if it is only read, `:ro` lets its services run on any host and upgrade without a gap"
-    has_content = each.value and each.value != MAGIC
-    return f"{each.shown} is the volume {each.source}{hint if has_content and not each.declared_as else ''}"
+    return place + (hint if each.value and each.value != MAGIC and not each.declared_as else "")
 
 
 def _warnings(each: RelativeMount, *, is_in_place: bool) -> Iterator[str]:

@@ -396,3 +396,17 @@ def test_empty_folder_after_a_missing_one_leaves_the_volume_alone(compose: Compo
     lines(compose("up -d"))
     Path("a").mkdir()
     assert compose("diff").code == 0
+
+
+@pytest.mark.parametrize(("labels", "container"), [("", "shop/dump"), ("io.rancher.sidekicks: dump", "shop_db_dump_1")])
+@pytest.mark.parametrize("files", [{}, {"backups/.gitkeep": ""}])
+def test_up_says_how_to_fetch_a_folder_that_containers_fill(
+    compose: Compose, served: Served, files: dict[str, str], labels: str, container: str
+) -> None:
+    db = f"{{image: a, volumes: ['./backups:/seen:ro'], labels: {{{labels}}}}}"
+    write(f"services: {{db: {db}, dump: {{image: b, volumes: ['./backups:/out']}}}}")
+    put(files)
+    assert f"`node cp {container}:/out/. backups-copy` fetches it" in compose("up -d").err
+    [said], [host] = (each for each in lines(compose("up -d")) if "./backups" in each), hosts(served)
+    assert f"the volume {launch(served, 'db').named_volumes[0]} on {host};" in said
+    assert "shop_db_dump_1" in compose("ps").out or not labels
