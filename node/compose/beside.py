@@ -51,8 +51,11 @@ class MountContext:
     """The facts about local files and the cluster that `plan_relative_mounts` needs."""
 
     kind_of: Callable[[str], PathKind]
-    pack: Callable[[str, Mapping[str, PathKind]], PackedPath]
-    """Packs a local path, without the contents of the given paths below it."""
+    pack: Callable[[str, Mapping[str, PathKind], Callable[[bytes], bool] | None], PackedPath]
+    """Packs a local path, without the contents of the given paths below it.
+
+    For a volume, the last argument returns whether a value is that of the running release.
+    """
     has_value: Callable[[str, bytes], bool]
     """Returns whether the cluster's secret of this name has this value."""
     running: Sequence[ServiceConfig]
@@ -91,8 +94,6 @@ class RelativeMount:
     """The secret with the content, for any target."""
     value: bytes | None = field(default=None, repr=False)
     """The value of that secret; None if there is nothing to upload."""
-    is_emptied: bool = False
-    """Whether this checkout has no files here, so that those of the running release are deleted from the volume."""
 
     @property
     def is_written(self) -> bool:
@@ -110,8 +111,7 @@ def plan_relative_mounts(project: Project, context: MountContext) -> tuple[Proje
         _pack(each, {one.path: one.kind for one in found if one.source and _is_below(one, each)}, project, context)
     secrets = {each.mount.name: each.value for each in found if each.mount}
     project = with_launches(project, lambda config, launch: _rewritten(config, launch, found, context))
-    emptied = tuple(each.shown for each in found if each.is_emptied)
-    return replace(project, secrets={**project.secrets, **secrets}, emptied_paths=emptied), found
+    return replace(project, secrets={**project.secrets, **secrets}), found
 
 
 def relative_volumes(project: Project, configs: Iterable[ServiceConfig]) -> set[str]:
@@ -242,13 +242,14 @@ def _pack(each: RelativeMount, below: Mapping[str, PathKind], project: Project, 
     if each.kind == "missing":
         _check_missing(each, running)
     is_skipped = (each.kind == "missing" and (each.source or not below)) or (is_filled and each.kind == "folder")
-    packed = PackedPath() if is_skipped else context.pack(each.path, below)
-    if packed.is_empty and each.source in {*context.on_hosts, *named_volumes(context.running)}:
-        # Git leaves ignored folders empty, and the volume may have the only copy of what another checkout has brought.
-        if running is None or context.has_value(running.name, b""):
-            packed = PackedPath()
-        else:
-            each.is_emptied = not context.has_value(running.name, packed.value)
+
+    def is_deployed(value: bytes) -> bool:
+        return running is not None and context.has_value(running.name, value)
+
+    packed = PackedPath() if is_skipped else context.pack(each.path, below, is_deployed if each.source else None)
+    has_volume = each.source in {*context.on_hosts, *named_volumes(context.running)}
+    if packed.is_empty and has_volume and (running is None or is_deployed(b"")):
+        packed = PackedPath()  # Git leaves ignored folders empty, so that means the same as a missing one.
     if packed.entries and not each.source and not each.is_inherited_or_nested:
         # These kinds stay in memory on hosts.
         name, root = f"{project.name}.copy.{_identity(each.shown)}", packed.entries[0]

@@ -180,8 +180,6 @@ class Project:
 
     `copy` is an uploaded read-only copy, and `data` is a volume that is filled only once.
     """
-    emptied_paths: tuple[str, ...] = ()
-    """The mounted folders that are empty in this checkout, but differ from those of the running release."""
     host: str = ""
     """The host to which the files pin the stack, if any."""
     builds: Mapping[str, ComposeBuild] = field(default_factory=dict, repr=False)

@@ -187,7 +187,7 @@ def _version_of(mount: SecretMount, value: bytes) -> str:
 def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Path, staging: Path) -> str:
     """Bring the content of a mount to `root`; return the conflict as `sync_tree` does."""
     value, record, is_file = secret.read_bytes(), read_record(root), mount.kind == "project-file"
-    staged = StagedTree(staging, _version_of(mount, value))
+    staged = StagedTree(staging, _version_of(mount, value), mount.name)
     is_missing = not staged.version
     if not record.pending and (is_missing or record.version == staged.version):
         return ""

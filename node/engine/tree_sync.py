@@ -5,6 +5,9 @@ conflict rejects the whole update, so two states of a database are never mixed. 
 and backups keep it. Archive, record and volume are untrusted, and may change meanwhile: no link is followed, and no
 device is opened. All functions block, and raise OSError.
 
+A file that the new version lacks is deleted only if git has tracked it, since other files may be data that just one
+checkout has. The exception is a rollback, which takes back the files that the last update has added.
+
 Other containers may run meanwhile. So each file is compared again when it is replaced, under a lease that keeps writers
 out. A conflict at that time interrupts the update, and the next one finishes or undoes it.
 """
@@ -16,7 +19,7 @@ import shutil
 import stat
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path, PurePosixPath
 from typing import IO, Annotated, NamedTuple
 
@@ -55,14 +58,23 @@ class SyncRecord(msgspec.Struct, frozen=True):
     """What unfinished updates may have put at each path. The next update finishes or undoes them."""
     initial: Annotated[frozenset[TreePath], msgspec.Meta(max_length=MAX_FILES)] = frozenset()
     """The files with which the volume was first filled. They may be data that was migrated with the project."""
+    tracked: Annotated[frozenset[TreePath], msgspec.Meta(max_length=MAX_FILES)] = frozenset()
+    """The files that git has tracked."""
+    added: Annotated[frozenset[TreePath], msgspec.Meta(max_length=MAX_FILES)] = frozenset()
+    """The other files that the last update has added."""
+    origins: tuple[str, str] = ("", "")
+    """The `StagedTree.origin` of the update before the last, and of the last."""
 
 
 class StagedTree:
     """A version of the project's files, unpacked into a flat folder that no container can reach."""
 
-    def __init__(self, folder: Path, version: str) -> None:
+    def __init__(self, folder: Path, version: str, secret: str = "") -> None:
         self.folder, self.version = folder, version
+        self.origin = f"{secret} {version}"
+        """The name of the secret with the version. Only a rollback returns to an earlier secret."""
         self.files: dict[str, FileVersion] = {}
+        self.tracked: set[str] = set()
 
     def place_of(self, path: str) -> Path:
         """Return where the entry `path` is staged."""
@@ -97,6 +109,8 @@ class StagedTree:
             place.chmod(entry.mode)
         fingerprint = _fingerprint(self.folder, place.name, entry.size_bytes)
         self.files[entry.path] = FileVersion(fingerprint, entry.mode, entry.size_bytes)
+        if entry.is_tracked:
+            self.tracked.add(entry.path)
 
 
 def _fingerprint(root: Path, path: str, max_bytes: int) -> str:
@@ -155,33 +169,59 @@ def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
     With `in_place`, files keep their inodes, which containers that mount a single file need.
     """
     record = read_record(root)
-    paths = {*record.files, *staged.files}
-    changed = {path for path in paths if record.files.get(path) != staged.files.get(path)} | {*record.pending}
+    kept = _kept_files(record, staged)
+    differing = {path for path in {*record.files, *staged.files} if record.files.get(path) != staged.files.get(path)}
+    changed = differing.union(record.pending).difference(kept)
     parents = {str(each) for path in changed & staged.files.keys() for each in PurePosixPath(path).parents[:-1]}
     wanted = {path: staged.files.get(path, FileVersion()) for path in sorted(changed | parents)}
     outdated, conflict = _compare(root, record, wanted)
+    new = (
+        path for path, found in outdated.items() if found.fingerprint == _ABSENT and wanted[path].fingerprint != _FOLDER
+    )
+    added = frozenset(new) - staged.tracked
     if outdated and not record.pending:
-        conflict = _find_endangered_data(root, record, staged, outdated)
-    if conflict or not wanted:
+        conflict = _find_endangered_data(root, record, staged, outdated, adds_untracked=bool(added))
+    if conflict or not (record.files or wanted):
         return conflict if _has_content(staged.files) else ""
     pending = {
         path: [*{*record.pending.get(path, ()), wanted[path]._replace(fingerprint=_ANY) if in_place else wanted[path]}]
         for path in changed
     }
-    _write_record(root, SyncRecord("", record.files, pending, record.initial), staged.folder)
+    _write_record(root, msgspec.structs.replace(record, version="", pending=pending), staged.folder)
     if conflict := _apply(root, staged, outdated, in_place=in_place):
         pending.pop(conflict, None)  # This update has put nothing there, so its rollback has nothing to undo.
-        _write_record(root, SyncRecord("", record.files, pending, record.initial), staged.folder)
+        _write_record(root, msgspec.structs.replace(record, version="", pending=pending), staged.folder)
         return conflict
     for path in changed & staged.files.keys():
         with suppress(FileNotFoundError, NotADirectoryError), pin_inode(root, path) as pinned:
             pinned.chmod(wanted[path].mode)
-    files = frozenset(path for path, version in staged.files.items() if version.is_regular)
-    initial = files & record.initial if _has_content(record.files) else files
-    _write_record(root, SyncRecord(staged.version, staged.files, initial=initial), staged.folder)
-    if not staged.files:
-        (root / RECORD_NAME).unlink()  # Databases initialize only an empty folder.
+    _finish_record(root, record, staged, kept, added)
     return ""
+
+
+def _kept_files(record: SyncRecord, staged: StagedTree) -> dict[str, FileVersion]:
+    """Return the files of earlier versions that stay although the new one lacks them."""
+    deletable = record.tracked | record.added if staged.origin == record.origins[0] else record.tracked
+    lacking = ((path, each) for path, each in record.files.items() if path not in staged.files)
+    return {path: each for path, each in lacking if each.fingerprint != _FOLDER and path not in deletable}
+
+
+def _finish_record(
+    root: Path, old: SyncRecord, staged: StagedTree, kept: Mapping[str, FileVersion], added: frozenset[str]
+) -> None:
+    """Record a finished update. The `kept` files stay in the record, so that their checkout can still change them."""
+    regular = frozenset(path for path, version in staged.files.items() if version.is_regular)
+    new = SyncRecord(
+        staged.version,
+        staged.files | dict(islice(kept.items(), MAX_FILES - len(staged.files))),
+        initial=regular & old.initial if _has_content(old.files) else regular,
+        tracked=frozenset(staged.tracked),
+        added=added,
+        origins=(old.origins[1], staged.origin),
+    )
+    _write_record(root, new, staged.folder)
+    if not new.files:
+        (root / RECORD_NAME).unlink()  # Databases initialize only an empty folder.
 
 
 def _has_content(files: Mapping[str, FileVersion]) -> bool:
@@ -209,10 +249,12 @@ def _has_writer(root: Path, path: str) -> bool:
         return not take_lease(file)
 
 
-def _find_endangered_data(root: Path, record: SyncRecord, staged: StagedTree, outdated: Collection[str]) -> str:
+def _find_endangered_data(
+    root: Path, record: SyncRecord, staged: StagedTree, outdated: Collection[str], *, adds_untracked: bool
+) -> str:
     """Return a written file that the update of the `outdated` paths would not touch, but may belong with; else ""."""
     is_empty_in_one = _has_content(record.files) != _has_content(staged.files)
-    if is_empty_in_one or any(path in record.initial and path not in staged.files for path in outdated):
+    if is_empty_in_one or (adds_untracked and not (record.initial - record.tracked).issubset(staged.files)):
         # If containers write here, the project's files are probably data that only some checkouts have.
         return next(_written_files(root, record, staged), "")
     # Binary files in one folder depend on each other, as a database and its write-ahead log do.

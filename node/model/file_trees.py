@@ -39,3 +39,9 @@ class TreeEntry(msgspec.Struct, frozen=True, array_like=True):
     kind: Literal["file", "folder", "link"]
     mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)]
     size_bytes: Annotated[int, msgspec.Meta(ge=0)] = 0
+    is_tracked: bool = False
+    """Whether git tracks the file, which allows a later version to delete it from a volume."""
+
+    def to_line(self) -> bytes:
+        """Return the entry as a line of an archive. Without `is_tracked`, it is the same as in Corral 0.5."""
+        return msgspec.json.encode(self if self.is_tracked else msgspec.structs.astuple(self)[:-1]) + b"\n"

@@ -155,7 +155,8 @@ def _load_deployment(
     for warning in project.warnings if warns else ():
         report.warn(warning)
     if warns:
-        project = adapt_to_cluster(project, stack, report, where, uploads=deploys)
+        is_from_git = options.input_digests is not None
+        project = adapt_to_cluster(project, stack, report, where, uploads=deploys, is_from_git=is_from_git)
         project = with_revisions(project, stack, is_release=releases and not project.is_legacy)
     return Deployment(project, stack, report, options.input_digests)
 

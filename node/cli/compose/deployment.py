@@ -137,14 +137,10 @@ class Deployment:
             wait_for_stack_routes(self.stack.session, self.stack.row["id"])
 
     def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
-        """Ask before `plan` gives up data: in paths that are emptied or get `:ro`, or in orphans' anonymous volumes.
+        """Ask before `plan` gives up data: in paths that get `:ro`, or in orphans' anonymous volumes.
 
         Raises CliError without consent.
         """
-        if paths := ", ".join(self.project.emptied_paths):
-            question = f"This checkout has no files in {paths}. Delete those that earlier releases have put there?"
-            hint = "to keep them, list the path under `x-corral: {data: […]}`"
-            self.stack.session.confirm(clean(f"{question} ({hint})"), yes=yes)
         if volumes := ", ".join(dict.fromkeys(each.made_read_only for each in plan if each.made_read_only)):
             question = f"With `:ro`, containers see the project's files, and nothing that they wrote to {volumes}."
             self.stack.session.confirm(clean(f"{question} Go on?"), yes=yes)

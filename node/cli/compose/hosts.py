@@ -67,7 +67,7 @@ KEEP_PINNING = HostPinning()
 
 
 def adapt_to_cluster(
-    project: Project, stack: RemoteStack, report: Report, where: HostPinning, *, uploads: bool
+    project: Project, stack: RemoteStack, report: Report, where: HostPinning, *, uploads: bool, is_from_git: bool
 ) -> Project:
     """Return the project pinned as `where` asks, and with its relative bind mounts resolved.
 
@@ -92,7 +92,7 @@ def adapt_to_cluster(
     volumes = [row for row in session.list("volume", removed_null="") if row["name"]]
     around = MountContext(
         kind_of=kind_of,
-        pack=Packer(session, report, project.name, uploads).pack,
+        pack=Packer(session, report, project.name, uploads, is_from_git).pack,
         has_value=lambda name, value: name in stack.secrets and stack.has_value(name, value),
         running=stack.configs(),
         on_hosts={row["name"] for row in volumes},
@@ -210,7 +210,8 @@ def _describe(each: RelativeMount, stack: str, host: str) -> str:
         fetch = shlex.join(("node", "cp", f"{container}:{target}/.", f"{os.path.basename(each.path)}-copy"))
         return f"{place}; what containers write there does not appear here: `{fetch}` fetches it"
     hint = "; if it is only read, `:ro` lets its services run on any host and upgrade without a gap"
-    return place + (hint if each.value and each.value != MAGIC and not each.declared_as else "")
+    rule = ", from which releases delete only what git has tracked" if each.kind == "folder" else ""
+    return place + (rule + hint if each.value and each.value != MAGIC and not each.declared_as else "")
 
 
 def _warnings(each: RelativeMount, *, is_in_place: bool) -> Iterator[str]:

@@ -7,8 +7,9 @@ import hashlib
 import io
 import json
 import os
+import subprocess
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -50,20 +51,29 @@ class Packer:
     report: Report
     stack: str
     uploads: bool
+    is_from_git: bool = False
+    """Whether the project is a commit that the cluster has fetched, so that git tracks all its files."""
 
-    def pack(self, path: str, mount_points: Mapping[str, PathKind]) -> PackedPath:
-        """Pack a file or folder, with empty entries at the paths `mount_points`. Raises RelativeMountError."""
-        root, digest, head, size = Path(path), hashlib.sha256(), io.BytesIO(), 0
+    def pack(
+        self, path: str, mount_points: Mapping[str, PathKind], is_deployed: Callable[[bytes], bool] | None
+    ) -> PackedPath:
+        """Pack a file or folder, with empty entries at the paths `mount_points`. Raises RelativeMountError.
+
+        `is_deployed` is given for a volume, whose archive marks the files that git tracks. The marks are left out if
+        the stack runs the same files without any, as Corral 0.5 has packed them.
+        """
+        root = Path(path)
+        tracks: Callable[[str], bool] | None = None
         try:
-            for chunk in read_content(root, mount_points):
-                digest.update(chunk)
-                if (size := size + len(chunk)) <= MAX_VALUE_BYTES:
-                    head.write(chunk)
+            value, size = _value_of(read_content(root, mount_points))
+            if is_deployed and root.is_dir() and not is_deployed(value):
+                tracks = (lambda name: True) if self.is_from_git else _tracked_files(root).__contains__
+                value, size = _value_of(read_content(root, mount_points, tracks))
             mode = _mode_of(root)
             if size <= MAX_VALUE_BYTES:
                 entries = () if mount_points else _plain_entries(root)
-                return PackedPath(head.getvalue(), mode, entries=entries, is_empty=_is_empty(root, mount_points))
-            return PackedPath(digest.digest(), mode, self._image(_Layer(root, mount_points, digest.digest(), size)))
+                return PackedPath(value, mode, entries=entries, is_empty=_is_empty(root, mount_points))
+            return PackedPath(value, mode, self._image(_Layer(root, mount_points, tracks, value, size)))
         except (OSError, ValueError) as error:
             advice = (
                 "move it out of the project if the stack does not need it; `up --here` on a host mounts it in place"
@@ -107,13 +117,14 @@ class _Layer:
 
     root: Path
     mount_points: Mapping[str, PathKind]
+    tracks: Callable[[str], bool] | None
     key: bytes
     size_bytes: int
 
     def __iter__(self) -> Iterator[bytes]:
         encrypt, digest = content_cipher(self.key), hashlib.sha256()
         yield tar_header(PAYLOAD_NAME, self.size_bytes)
-        for chunk in read_content(self.root, self.mount_points):
+        for chunk in read_content(self.root, self.mount_points, self.tracks):
             digest.update(chunk)
             yield encrypt(chunk)
         if digest.digest() != self.key:
@@ -121,15 +132,40 @@ class _Layer:
         yield bytes(-self.size_bytes % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
 
 
-def read_content(root: Path, mount_points: Mapping[str, PathKind]) -> Iterator[bytes]:
-    """Yield the bytes of a file, or the archive of a folder. Raises OSError and ValueError."""
+def _value_of(content: Iterator[bytes]) -> tuple[bytes, int]:
+    """Return the value of the secret for some content, which is its digest if it is too large, and its size."""
+    digest, head, size = hashlib.sha256(), io.BytesIO(), 0
+    for chunk in content:
+        digest.update(chunk)
+        if (size := size + len(chunk)) <= MAX_VALUE_BYTES:
+            head.write(chunk)
+    return head.getvalue() if size <= MAX_VALUE_BYTES else digest.digest(), size
+
+
+def _tracked_files(folder: Path) -> set[str]:
+    """Return the relative paths of the files in a folder that git tracks; none if git cannot tell."""
+    command = ["git", "-c", "core.fsmonitor=", "ls-files", "-z", "--recurse-submodules"]
+    with suppress(OSError, subprocess.SubprocessError):
+        listed = subprocess.run(command, cwd=folder, capture_output=True, timeout=60, check=True).stdout
+        return set(os.fsdecode(listed).split("\0"))
+    return set()
+
+
+def read_content(
+    root: Path, mount_points: Mapping[str, PathKind], tracks: Callable[[str], bool] | None = None
+) -> Iterator[bytes]:
+    """Yield the bytes of a file, or the archive of a folder. Raises OSError and ValueError.
+
+    `tracks` returns whether git tracks a file, given its path in the folder.
+    """
     if root.is_file():
         yield from _read(root, root.stat().st_size)
         return
     yield MAGIC
     left = MAX_HEADER_BYTES
     for count, entry in enumerate(_walk(root, root, mount_points), 1):
-        yield (line := msgspec.json.encode(entry) + b"\n")
+        is_tracked = tracks is not None and entry.kind != "folder" and tracks(entry.path)
+        yield (line := msgspec.structs.replace(entry, is_tracked=is_tracked).to_line())
         if (left := left - len(line)) < 0 or count > MAX_FILES:
             raise ValueError("it has too many files")
         if entry.kind == "link":

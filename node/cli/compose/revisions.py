@@ -34,7 +34,7 @@ def with_revisions(project: Project, stack: RemoteStack, *, is_release: bool) ->
     """Return the project with the names under which the cluster has, or will have, the values of its secrets.
 
     Outside a release, a changed value replaces that of the revision in use, except for project files, whose key must
-    stay as long as their image.
+    stay as long as their image. Those never return to an older revision either: hosts take that for a rollback.
     """
     launches = (launch for each in stack.configs() for launch in launches_of(each.launch, each.sidekicks))
     in_use, names = {name for launch in launches for name in launch.secret_names}, {}
@@ -42,8 +42,10 @@ def with_revisions(project: Project, stack: RemoteStack, *, is_release: bool) ->
         known = [each for each in stack.secrets if name in (each, base_name(each))]
         known.sort(key=lambda each: (each in in_use, _revision(each)), reverse=True)
         if known and (is_release or name.startswith(f"{project.name}.files.")):
-            new = f"{name}.r{max(map(_revision, known)) + 1}"
-            names[name] = next((each for each in known if stack.has_value(each, value)), new)
+            last = max(map(_revision, known))
+            if name.startswith(f"{project.name}.files."):
+                known = [each for each in known if each in in_use or _revision(each) == last]
+            names[name] = next((each for each in known if stack.has_value(each, value)), f"{name}.r{last + 1}")
         elif known:
             names[name] = known[0]
     project = with_launches(project, lambda service, launch: with_secret_names(launch, names))

@@ -1,12 +1,15 @@
 """What `node compose` does with the files beside a compose file, and with a stack that is kept on one host."""
 
 import os
+import re
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
+from node.cli.compose.stack import _value
 from node.commands import ReportHost
 from node.model import Container, ContainerStatus, LaunchConfig
 from node.state.secrets import MAX_VALUE_BYTES
@@ -375,17 +378,44 @@ def test_consent_to_a_read_only_copy_gives_up_no_other_data(compose: Compose, se
     assert shape(served) == "volume file project-folder"
 
 
-def test_empty_folder_of_another_checkout_deletes_files_only_with_consent(compose: Compose, served: Served) -> None:
+def git(*words: str) -> None:
+    subprocess.run(["git", *words], check=True, capture_output=True)
+
+
+def test_archive_marks_the_files_that_git_tracks(compose: Compose, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent: list[bytes] = []
+    monkeypatch.setattr("node.cli.compose.stack._value", lambda value: sent.append(value) or _value(value))
+    project("./a:/a")
+    put({"a/sub/é": "1", "a/ignored": "2", "a/new": "3", ".gitignore": "ignored"})
+    git("init")
+    git("add", "a/sub")
+    lines(compose("up -d"))
+    assert re.findall(r'"([^"]+)","\w+",[0-9,]+true', sent[-1].decode()) == ["sub/é"]
+
+
+@pytest.mark.parametrize("content", ["1", LARGE], ids=["small", "large"])
+def test_marks_of_git_alone_replace_no_container(compose: Compose, served: Served, content: str) -> None:
+    project("./a:/a")
+    put({"a/b": content})
+    lines(compose("up -d"))
+    git("init")
+    git("add", "a")
+    assert compose("diff").code == 0
+    put({"a/b": f"{content}2"})
+    lines(compose("up -d"))
+    enter_other_checkout()
+    assert compose("diff").code == 0
+
+
+def test_checkout_without_the_uploads_asks_nothing_and_is_no_rollback(compose: Compose, served: Served) -> None:
     project("./a:/uploads")
-    put({"a/2019/photo": "1", "a/.gitkeep": ""})
+    put({"a/.gitkeep": ""})
     lines(compose("up -d"))
-    before = launch(served)
-    Path("a/2019/photo").unlink()
-    for refused in (compose("up -d"), compose("up -d --abandon-data")):
-        assert (bool(refused.code), "no files in ./a" in refused.err, launch(served)) == (True, True, before)
-    lines(compose("up -d --yes"))
-    assert launch(served) != before
+    put({"a/photo": "1"})
     lines(compose("up -d"))
+    Path("a/photo").unlink()
+    lines(compose("up -d"))
+    assert launch(served).secrets[0].name.endswith(".r3")
 
 
 def test_empty_folder_after_a_missing_one_leaves_the_volume_alone(compose: Compose) -> None:

@@ -1,5 +1,6 @@
 """A project's folder is packed, and merged into a volume that containers write to."""
 
+import hashlib
 import io
 import itertools
 import os
@@ -35,15 +36,16 @@ def put(root: Path, files: Files) -> Path:
     return root
 
 
-def stage(volume: Path, files: Files | Path) -> StagedTree:
+def stage(volume: Path, files: Files | Path, secret: str = "") -> StagedTree:
+    """Stage a version in which git tracks all files but those in `up` and `data`."""
     project = files if isinstance(files, Path) else put(Path(tempfile.mkdtemp(dir=volume.parent)), files)
-    staged = StagedTree(Path(tempfile.mkdtemp(dir=volume.parent)), repr(files))
-    staged.unpack(io.BytesIO(b"".join(read_content(project, {}))))
+    staged = StagedTree(Path(tempfile.mkdtemp(dir=volume.parent)), repr(files), secret)
+    staged.unpack(io.BytesIO(b"".join(read_content(project, {}, lambda path: not path.startswith(("up/", "data/"))))))
     return staged
 
 
-def deploy(volume: Path, files: Files | Path) -> str:
-    return sync_tree(volume, stage(volume, files))
+def deploy(volume: Path, files: Files | Path, secret: str = "") -> str:
+    return sync_tree(volume, stage(volume, files, secret))
 
 
 def files_of(root: Path) -> Files:
@@ -78,7 +80,7 @@ def test_changes_and_their_rollback_leave_written_files_alone(volume: Path) -> N
         ({"a": "1", "db": "1"}, {"a": "2", "db": "2"}, "db"),
         ({"a": "1", "db": "1"}, {"a": "2"}, "db"),
         ({"a": "1"}, {"a": "2", "db": "2"}, "db"),
-        ({".htaccess": "1", "2019/upload": "1"}, {".htaccess": "1"}, "db"),
+        ({"data/1": "1"}, {"data/2": "1"}, "db"),
         ({}, {"stale": "1"}, "db"),
         ({"a": "1"}, {}, ""),
     ],
@@ -87,6 +89,33 @@ def test_nothing_is_mixed_into_data(volume: Path, first: Files, second: Files, c
     deploy(volume, first)
     put(volume, {"db": "x"})
     assert (deploy(volume, second), files_of(volume)) == (conflict, first | {"db": "x"})
+
+
+@pytest.mark.parametrize("written", [{}, {"up/new": "x"}])
+def test_other_checkout_deletes_only_what_git_has_tracked(volume: Path, written: Files) -> None:
+    deploy(volume, {"a": "1", "old": "1", "up/2019/photo": "1"})
+    put(volume, written)
+    assert (deploy(volume, {"a": "2"}), files_of(volume)) == ("", {"a": "2", "up/2019/photo": "1"} | written)
+    changed = {"a": "2", "up/2019/photo": "2"}
+    assert (deploy(volume, changed), files_of(volume)) == ("", changed | written)
+
+
+@pytest.mark.parametrize(("secret", "left"), [("r1", {}), ("r3", {"up/new": "1"})])
+def test_only_a_rollback_takes_back_untracked_files(volume: Path, secret: str, left: Files) -> None:
+    deploy(volume, {"a": "1", "up/old": "1"}, "r0")
+    deploy(volume, {"a": "1"}, "r1")
+    deploy(volume, {"a": "1", "up/old": "1", "up/new": "1"}, "r2")
+    assert (deploy(volume, {"a": "1"}, secret), files_of(volume)) == ("", {"a": "1", "up/old": "1"} | left)
+
+
+def test_volume_of_release_0_5_keeps_its_files_and_learns_which_are_tracked(volume: Path, tmp_path: Path) -> None:
+    archive = MAGIC + b'["a","file",420,1]\n1["b","file",420,1]\n1'
+    assert b"".join(read_content(put(tmp_path / "project", {"a": "1", "b": "1"}), {})) == archive
+    files = dict.fromkeys("ab", (hashlib.sha256(b"1").hexdigest(), 0o644, 1))
+    record = {"version": "old", "files": files, "pending": {}, "initial": ["a", "b"]}
+    (put(volume, {"a": "1", "b": "1"}) / RECORD_NAME).write_bytes(msgspec.msgpack.encode(record))
+    assert (deploy(volume, {"a": "1"}), files_of(volume)) == ("", {"a": "1", "b": "1"})
+    assert (deploy(volume, {"c": "1"}), files_of(volume)) == ("", {"b": "1", "c": "1"})
 
 
 @pytest.mark.parametrize("first", ["1", "#!/bin/sh"])
