@@ -222,6 +222,16 @@ def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool) -> PlanO
     return options
 
 
+def _restore_release(deployment: Deployment, *, yes: bool) -> bool:
+    """Go back to the release that served last; return False if the stack rolls back service by service."""
+    if not (row := deployment.stack.row) or not rolls_back_by_release(row):
+        return False
+    deployment.report.info(describe_release(row, restore_release(deployment.stack.session, row, None, yes=yes)))
+    deployment.stack.refresh()
+    deployment.wait_for_routes()
+    return True
+
+
 @command.command(
     "up",
     examples=(
@@ -274,25 +284,12 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     if sum(map(bool, (where.on, where.here, where.anywhere))) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
     options = _plan_options(given, builds=builds, adopts=adopts)
-    deploys = not (only_plan or options.rollback)
+    warns = not options.rollback
+    deploys, creates = warns and not only_plan, warns and not adopts
     deployment = _load_deployment(
-        session,
-        services,
-        warns=not options.rollback,
-        deploys=deploys,
-        where=where,
-        releases=options.is_release,
-        creates=not (options.rollback or adopts),
+        session, services, warns=warns, deploys=deploys, where=where, releases=options.is_release, creates=creates
     )
-    if (
-        options.rollback
-        and (row := deployment.stack.row)
-        and not (services or only_plan)
-        and rolls_back_by_release(row)
-    ):
-        deployment.report.info(describe_release(row, restore_release(session, row, None, yes=yes)))
-        deployment.stack.refresh()
-        deployment.wait_for_routes()
+    if options.rollback and not (services or only_plan) and _restore_release(deployment, yes=yes):
         _finish(deployment, choose_services(deployment.project, ()), follows=not detach)
         return
     if options.is_release and not deployment.project.is_legacy:

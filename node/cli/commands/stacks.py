@@ -137,7 +137,7 @@ def update(session: ApiSession, stack: str, description: str | None, isolated: b
     session.printer.one(row, f"updated {row['name']}")
 
 
-@command.command("rename", examples=("node stack rename shop store",))
+@command.command("rename", examples=("node stack rename shop store", "node stack rename 1e1 store --json"))
 @click.argument("stack", shell_complete=complete_names("stack"))
 @click.argument("name")
 @output_options()
