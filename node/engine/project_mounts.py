@@ -3,16 +3,19 @@
 Their content goes into the named volume at the same target, or without one into a read-only copy for that container.
 Docker 20.10 cannot mount one file of a volume, and would follow a link that a container has put in its place. So a file
 is mounted through a hard link beside the volume's data, which no container reaches. All functions block.
+
+Small read-only copies are plain secrets (node.engine.secret_folder), and here only get the container's user as owner.
 """
 
 import hashlib
 import os
+import re
 import shutil
 import stat
 import tarfile
 import threading
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any
@@ -31,9 +34,13 @@ from node.ports import EngineError
 from node.state.resources.volumes import mounts_with_targets
 from node.store.files import write_private
 from protocol.seal import content_cipher
-lazy from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, read_record, sync_tree
+lazy from node.engine.tree_sync import CHUNK_BYTES, StagedTree, give_to, let_read, read_record, sync_tree
 
 _FILE, _LINK, _STAGING, _PLAN = "file", "corral-file", "corral-staging", "plan"
+_COPIES = "copies"
+"""The file with the numbers of a container's secrets that are small read-only copies."""
+_COPY_NAME = re.compile(r"[a-z0-9-]+\.copy\.")
+"""The start of the name that node.compose.beside gives to such a secret."""
 
 Inspected = Mapping[str, Any]
 """Docker's description of a container."""
@@ -64,10 +71,13 @@ class ProjectMounts:
         """Note the deliveries of a new container, and return its launch config with the mounts that they need."""
         own, plan = self.folders.folder_of(launch.labels.get(UUID_LABEL, "")), []
         binds = list(launch.data_volumes)
-        for number, mount in ((at, each) for at, each in enumerate(launch.secrets) if each.is_from_project):
+        copies = [number for number, each in enumerate(launch.secrets) if _COPY_NAME.match(each.name)]
+        if copies or any(each.is_from_project for each in launch.secrets):
             self.folders.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             own.mkdir(exist_ok=True)
             label_for_containers(own)
+            write_private(own / _COPIES, msgspec.json.encode(copies))
+        for number, mount in ((at, each) for at, each in enumerate(launch.secrets) if each.is_from_project):
             text = launch.volume_at(mount.target)
             volume, _, is_writable = next(mounts_with_targets([text]), ("", "", False))
             plan.append(each := Delivery(number, mount, volume, is_writable))
@@ -94,7 +104,8 @@ class ProjectMounts:
                 lenders.append(client.inspect_container(name))
         # A lender that has not run since a reboot has no secrets.
         lenders = [each for each in lenders if self._secrets.folder_of(_uuid_of(each)).exists()]
-        return [each for each in (*lenders, container) if not each["State"]["Running"] and self._plan(_uuid_of(each))]
+        stopped = (each for each in (*lenders, container) if not each["State"]["Running"])
+        return [each for each in stopped if self.folders.folder_of(_uuid_of(each)).exists()]
 
     def _plan(self, uuid: str) -> list[Delivery]:
         try:
@@ -109,7 +120,7 @@ class ProjectMounts:
         """
         uuid = _uuid_of(container)
         own, secrets = self.folders.folder_of(uuid), self._secrets.folder_of(uuid)
-        unowned = []
+        roots = []
         for each in self._plan(uuid):
             root, target = on_host(_root_of(client, own, each), self._host_root), each.mount.target
             try:
@@ -124,12 +135,22 @@ class ProjectMounts:
                         _link_file(root, staging)
             except (OSError, ValueError) as error:
                 raise EngineError("failed", f"cannot put the project's files at {target}: {error}") from error
-            if (each.is_writable or not each.volume) and root.stat().st_uid == 0:
-                unowned.append(root)
+            roots.append((each, root))
         # This comes last: Docker reads a container's /etc/passwd only once all its mount points exist.
-        if unowned and (owner := _user_of(client, container))[0]:
-            for root in unowned:
-                give_to(root, *owner)
+        private = self._private_copies(uuid)
+        if (roots or private) and (user := _user_of(client, container))[0]:
+            try:
+                _open_to(user, private, roots)
+            except OSError as error:
+                raise EngineError("failed", f"cannot give the project's files to user {user[0]}: {error}") from error
+
+    def _private_copies(self, uuid: str) -> list[Path]:
+        """Return the files and folders in a container's small copies that not every user can read."""
+        try:
+            numbers = msgspec.json.decode((self.folders.folder_of(uuid) / _COPIES).read_bytes(), type=list[int])
+        except FileNotFoundError:
+            return []
+        return [each for number in numbers for each in self._secrets.find_private(uuid, number)]
 
     def _version_for(self, uuid: str, delivery: Delivery) -> str:
         return _version_of(delivery.mount, (self._secrets.folder_of(uuid) / str(delivery.number)).read_bytes())
@@ -152,6 +173,17 @@ class PayloadMissingError(EngineError):
     def __init__(self, image: str) -> None:
         super().__init__("failed", f"its host has lost {image}: run `node compose up --force-recreate`")
         self.image = image
+
+
+def _open_to(user: tuple[int, int], private: Sequence[Path], roots: Sequence[tuple[Delivery, Path]]) -> None:
+    """Let a container's user read its files: it owns its copies, and the volumes that it is the first to write to."""
+    for path in private:
+        os.chown(path, *user)
+    for each, root in roots:
+        if (each.is_writable or not each.volume) and root.stat().st_uid == 0:
+            give_to(root, *user)
+        elif root.stat().st_uid != user[0]:
+            let_read(root, user[0], is_private=not each.mount.mode & stat.S_IROTH)
 
 
 def _uuid_of(container: Inspected) -> str:

@@ -57,6 +57,13 @@ class SecretFolder(msgspec.Struct, frozen=True):
             why = f"cannot write its secrets to {self.path}: {error.strerror}"
             raise EngineError("failed", f"{why}; see `df {self.path.parent}` on its host") from error
 
+    def find_private(self, uuid: str, number: int) -> list[Path]:
+        """Return the files and folders of a container's secret that not every user can read."""
+        file = self.folder_of(uuid) / str(number)
+        folder = file.with_suffix(FOLDER_SUFFIX)
+        paths = filter(Path.exists, (file, folder, *folder.rglob("*")))
+        return [each for each in paths if each.stat().st_mode & (needed := 0o005 if each.is_dir() else 0o004) != needed]
+
     def version_of(self, uuid: str) -> int:
         """Return the version of a container's files, 0 if it has none."""
         try:

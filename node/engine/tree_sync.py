@@ -5,9 +5,6 @@ conflict rejects the whole update, so two states of a database are never mixed. 
 and backups keep it. Archive, record and volume are untrusted, and may change meanwhile: no link is followed, and no
 device is opened. All functions block, and raise OSError.
 
-A file that the new version lacks is deleted only if git has tracked it, since other files may be data that just one
-checkout has. The exception is a rollback, which takes back the files that the last update has added.
-
 Other containers may run meanwhile. So each file is compared again when it is replaced, under a lease that keeps writers
 out. A conflict at that time interrupts the update, and the next one finishes or undoes it.
 """
@@ -17,6 +14,7 @@ import hashlib
 import os
 import shutil
 import stat
+import struct
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from itertools import chain, islice
@@ -31,6 +29,9 @@ from node.runtime.untrusted_files import open_regular, pin_inode, read_head, tak
 CHUNK_BYTES = 1 << 20
 _ABSENT, _FOLDER, _UNKNOWN, _ANY = "", "folder", "unknown", "any"
 """The fingerprints that are no digests. A file that is being overwritten in place may have any content."""
+_ACL, _ACL_HEADER, _ACL_ENTRY = "system.posix_acl_access", struct.pack("<I", 2), struct.Struct("<HHi")
+"""The attribute with a file's access list: a version, and sorted entries of tag, permissions and id (acl(5))."""
+_OWNER, _USER, _GROUP, _MASK, _OTHERS = 0x01, 0x02, 0x04, 0x10, 0x20
 
 
 class FileVersion(NamedTuple):
@@ -200,7 +201,10 @@ def sync_tree(root: Path, staged: StagedTree, *, in_place: bool = False) -> str:
 
 
 def _kept_files(record: SyncRecord, staged: StagedTree) -> dict[str, FileVersion]:
-    """Return the files of earlier versions that stay although the new one lacks them."""
+    """Return the files of earlier versions that stay although the new one lacks them.
+
+    What git has not tracked may be data that just one checkout has. Only a rollback deletes it, if it is new.
+    """
     deletable = record.tracked | record.added if staged.origin == record.origins[0] else record.tracked
     lacking = ((path, each) for path, each in record.files.items() if path not in staged.files)
     return {path: each for path, each in lacking if each.fingerprint != _FOLDER and path not in deletable}
@@ -360,3 +364,30 @@ def give_to(root: Path, uid: int, gid: int) -> None:
     for path in (*read_record(root).files, RECORD_NAME, ""):
         with suppress(FileNotFoundError, NotADirectoryError), pin_inode(root, path) as pinned:
             os.chown(pinned, uid, gid)
+
+
+def let_read(root: Path, uid: int, *, is_private: bool) -> None:
+    """Let a user who does not own a volume read the project's private files in it, by their access lists.
+
+    The files of another user are opened only if the whole path `is_private`. Otherwise they are that user's keys, and
+    programs refuse a key that others can read.
+    """
+    files = read_record(root).files
+    private = [path for path, version in files.items() if not version.mode & stat.S_IROTH]
+    for path in (*private, "") if is_private and files else private:
+        # The file may be gone, and some file systems have no access lists.
+        with suppress(OSError), pin_inode(root, path) as pinned:
+            if is_private or pinned.stat().st_uid == 0:
+                _add_reader(pinned, uid)
+
+
+def _add_reader(path: Path, uid: int) -> None:
+    mode = path.stat().st_mode
+    entries = {(_OWNER, -1): mode >> 6 & 7, (_GROUP, -1): mode >> 3 & 7, (_OTHERS, -1): mode & 7}
+    if _ACL in os.listxattr(path):
+        listed = _ACL_ENTRY.iter_unpack(os.getxattr(path, _ACL).removeprefix(_ACL_HEADER))
+        entries = {(tag, who): allowed for tag, allowed, who in listed}
+    entries[_USER, uid] = reading = 0o4 | mode >> 6 & 0o1
+    entries[_MASK, -1] = mode >> 3 & 7 | reading
+    packed = (_ACL_ENTRY.pack(tag, allowed, who) for (tag, who), allowed in sorted(entries.items()))
+    os.setxattr(path, _ACL, _ACL_HEADER + b"".join(packed))

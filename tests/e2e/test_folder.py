@@ -131,3 +131,49 @@ def test_files_outlast_a_prune_and_a_restore(cluster: Cluster, run: Shell) -> No
     assert run(f"{UP}; {show}").split() == [*"22x"]
     assert run(f"{UP} --force-recreate; {show}").split() == [*"22x"]
     cluster.node("h1", "volume", "rm", *run("node volume ls | grep -o 'shop_[^ ]*before[^ ]*'").split(), "--yes")
+
+
+def test_private_files_are_readable_by_each_user_who_mounts_them(run: Shell) -> None:
+    copies = [f"./{each}:/{each}:ro" for each in ("small", "large", "key", "dump")]
+    volumes = ["./shared:/shared", "./state:/state", "./roots:/roots"]
+    read_only = [f"{each}:ro" for each in volumes]
+    describe(
+        run,
+        owner=IDLE | {"user": "1000", "volumes": volumes[:2]},
+        admin=IDLE | {"volumes": volumes[2:]},
+        web=IDLE | {"user": "1234", "volumes": copies + read_only, "depends_on": ["owner", "admin"]},
+        named=IDLE | {"user": "nobody", "volumes": copies + read_only, "depends_on": ["web"]},
+    )
+    files = "small/sub/a large/a key shared/sub/a state roots/a"
+    run(f"umask 077; mkdir -p small/sub large shared/sub roots; seq 200000 | tee dump > large/b; echo 1 | tee {files}")
+    for content in "12":
+        run(f"echo {content} | tee {files}; {UP}")
+        for service in ("web", "named"):
+            script = f"cd /; cmp dump large/b; cat {files}"
+            assert run(f"node compose exec -T {service} sh -ec '{script}'").split() == [content] * 6
+    assert run(f"node compose exec -T -u 4321 web sh -c 'cd /; cat {files} dump 2>&1 | grep -c denied'") == "7"
+
+
+def test_second_checkout_deletes_only_tracked_files_and_a_failed_release_leaves_none(run: Shell) -> None:
+    describe(run, web=IDLE | {"command": ["sh", "-c", "test ! -e /up/bad && exec pause"], "volumes": ["./up:/up"]})
+    commit = "git -c user.name=a -c user.email=a@example.com commit -qam a"
+    run(f"mkdir up; touch up/kept up/old up/photo; echo photo > .gitignore; git init -q; git add .; {commit}; {UP}")
+    run(f"git clone -q . ../bob/shop; cd ../bob/shop; git rm -q up/old; {UP}")
+    assert run(f"{WEB} ls /up").split() == ["kept", "photo"]
+    assert "rolled back to release 2\n" in run("cd ../bob/shop; touch up/bad; ! node compose up -d 2>&1")
+    assert run(f"{WEB} ls /up").split() == ["kept", "photo"]
+
+
+def test_one_off_container_dumps_a_running_database_and_up_names_the_command_that_fetches_it(run: Shell) -> None:
+    server = {
+        "image": "postgres:17-alpine",
+        "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust", "PGUSER": "postgres"},
+        "volumes": ["./pgdata:/var/lib/postgresql/data", "./backups:/backups"],
+        "healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "start_period": "2m"},
+    }
+    describe(run, db=server)
+    [said] = (each for each in run("node compose up -d 2>&1").splitlines() if each.startswith("./backups"))
+    run("node compose run --rm -T db sh -ec 'pg_dump -h db > /backups/dump' </dev/null")
+    write = "echo 'touch /var/lib/postgresql/data/a 2>&1 || true' | node compose run --rm -T db sh"
+    assert "Read-only file system" in run(write)
+    assert "PostgreSQL database dump" in run(f"{said.split('`')[1]}; cat backups-copy/dump")
