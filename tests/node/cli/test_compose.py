@@ -21,6 +21,7 @@ from node.cli.settings import Settings
 from node.commands import HealthVerdict, Observation, ReportContainers, ReportHealth
 from node.model import Service
 from node.plan.leader.rounds import ClusterView
+from node.ports import EngineVolume
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire
 from tests.fakes.sealed import give_key
@@ -161,6 +162,8 @@ def test_cluster_has_and_exports_what_the_files_say(
     served.do(give_key, served.replica)
     write(case.read_text())
     Path("settings.php").touch()  # The case spec-folders mounts it.
+    served.engine.named_volumes |= {name: EngineVolume(name, False) for name in ("outer", "older")}
+    served.engine.folders["/mnt/b"] = True
     lines(compose("-p shop create"))
     assert compose("-p shop diff --json").json == []
     typed("stack", "export", "shop", "-o", "exported")

@@ -9,7 +9,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from node.cli.compose.packing import Packer
+from node.cli.compose.report import Report
 from node.cli.compose.stack import _value
+from node.cli.session import ApiSession
+from node.cli.settings import Settings
 from node.commands import ReportHost
 from node.model import Container, ContainerStatus, LaunchConfig
 from node.state.secrets import MAX_VALUE_BYTES
@@ -391,6 +395,19 @@ def test_archive_marks_the_files_that_git_tracks(compose: Compose, monkeypatch: 
     git("add", "a/sub")
     lines(compose("up -d"))
     assert re.findall(r'"([^"]+)","\w+",[0-9,]+true', sent[-1].decode()) == ["sub/é"]
+
+
+def test_commit_that_the_cluster_deploys_is_packed_like_a_clone(compose: Compose) -> None:
+    def packed(is_from_git: bool) -> bytes:
+        session = ApiSession(Settings(), {})
+        packer = Packer(session, Report(session, verbose=False), "shop", False, is_from_git)
+        return packer.pack(os.path.abspath("a"), {}, lambda value: False).value
+
+    put({"a/sub/b": "1"})
+    extracted, without_git = packed(True), packed(False)
+    git("init")
+    git("add", "a")
+    assert extracted == packed(False) != without_git
 
 
 @pytest.mark.parametrize("content", ["1", LARGE], ids=["small", "large"])
