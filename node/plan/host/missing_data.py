@@ -8,12 +8,11 @@ from collections.abc import Collection
 from shlex import quote
 from typing import NamedTuple
 
-from node.model import Container, LaunchConfig, State, Volume
+from node.model import Container, State, Volume
 from node.ports import DataFacts
 from node.state.resources.volumes import is_folder, is_within, may_lose_data
+from node.state.rules.engine import required_sources
 
-NO_CREATE = "nocreate"
-"""The mount option for a volume or folder that must exist already. Docker does not know it."""
 DATA_IS_MISSING = "data is missing"
 """How the message about lost data begins."""
 
@@ -39,7 +38,7 @@ def required_by(state: State, row: Container) -> tuple[ExpectedData, ...]:
     host = state.hosts[row.host_id or 0].name
     volumes = () if may_lose_data(row.launch) else filter(None, map(state.volumes.get, row.volume_ids))
     kept = (_required(each, host) for each in volumes if _holds_data(each))
-    return *kept, *(ExpectedData(name, _describe_absent(name, host)) for name in _never_created(row.launch))
+    return *kept, *(ExpectedData(name, _describe_absent(name, host)) for name in sorted(required_sources(row.launch)))
 
 
 def required_on_host(state: State, host_id: int, names: Collection[str]) -> tuple[ExpectedData, ...]:
@@ -74,19 +73,3 @@ def _describe_loss(name: str, host: str, path: str) -> str:
 def _describe_absent(name: str, host: str) -> str:
     remedy = "mount its disk or create it there" if is_folder(name) else f"run `docker volume create {name}` there"
     return f"{name} does not exist on {host}, and its mount forbids creating it: check the name, or {remedy}"
-
-
-def _never_created(launch: LaunchConfig) -> list[str]:
-    return [each.partition(":")[0] for each in launch.data_volumes if NO_CREATE in _options_of(each)]
-
-
-def _options_of(mount: str) -> list[str]:
-    return ",".join(mount.split(":")[2:]).split(",")
-
-
-def without_no_create(mount: str) -> str:
-    """Return an entry of `data_volumes` as Docker must get it."""
-    if NO_CREATE not in (options := _options_of(mount)):
-        return mount
-    others = ",".join(each for each in options if each != NO_CREATE)
-    return ":".join(filter(None, (*mount.split(":")[:2], others)))

@@ -11,10 +11,9 @@ import msgspec
 from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, LaunchConfig, PortBinding, State
 from node.plan.host.isolation import has_only_internal_networks
-from node.plan.host.missing_data import without_no_create
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
-from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns
+from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns, without_no_create
 from node.state.rules.privileges import requests_api_key
 from node.state.rules.published import effective_binding
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, is_built_in_balancer

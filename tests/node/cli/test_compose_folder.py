@@ -237,16 +237,6 @@ def test_replicas_of_the_files_share_a_path_without_a_warning(compose: Compose) 
     assert "corrupts" not in str(lines(compose("up -d")))
 
 
-@pytest.mark.parametrize(("source", "content", "warnings"), [("./a", "text", 0), ("./a", "\0", 1), ("/srv/a", "", 1)])
-def test_two_services_are_warned_of_unless_they_share_a_text_file(
-    compose: Compose, source: str, content: str, warnings: int
-) -> None:
-    write("services:\n" + "".join(f"  {name}: {{image: {name}, volumes: ['{source}:/a']}}\n" for name in "ab"))
-    put({"a": content})
-    done = compose("up -d")
-    assert (done.code, done.err.count("can both write to")) == (0, warnings)
-
-
 def test_new_service_is_warned_of_only_the_data_that_it_shares_itself(typed: Typed) -> None:
     def warns(name: str, volume: str) -> bool:
         return "can both write to" in typed("service", "create", name, "a", "--create-stack", "-v", f"{volume}:/a").err

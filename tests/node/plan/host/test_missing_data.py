@@ -6,8 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from node.model import DEFAULT_ENVIRONMENT_ID, State, Volume
-from node.plan.host.missing_data import required_by, required_on_host, without_no_create
+from node.plan.host.missing_data import required_by, required_on_host
 from node.ports import DataFacts
+from node.state.rules.engine import without_no_create
 from tests.fakes.states import grown, launch, with_service, with_stack
 from tests.node.plan.host.test_agent import planned
 
