@@ -503,9 +503,6 @@ class Engine(Protocol):
     async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]:
         """Return those of the volumes `names` that are known to have no files; never one with a driver or options."""
 
-    async def find_image_volumes(self, image: str) -> Sequence[str] | None:
-        """Return the paths for which an image declares a `VOLUME`, or None if this host lacks the image."""
-
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         """Return the containers of Docker Compose's projects, running or not."""
 

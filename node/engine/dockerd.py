@@ -479,11 +479,6 @@ class DockerEngine:
         """Look into the volumes' folders in the host's file system."""
         return await self._call(lambda client: find_empty_volumes(client, names, self._inspector))
 
-    async def find_image_volumes(self, image: str) -> Sequence[str] | None:
-        """Read the volumes from the image's configuration."""
-        found = await self._call(lambda client: self._identities.inspect(client, image))
-        return None if found is None else sorted((found.get("Config") or {}).get("Volumes") or ())
-
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         """List the containers with Docker Compose's labels."""
         return await self._call(list_compose_containers)

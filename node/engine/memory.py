@@ -121,8 +121,6 @@ class MemoryEngine:
     inodes: dict[str, int] = field(default_factory=dict)
     """The inodes of the volumes and folders that were inspected. One that is created again gets another."""
     _inode_numbers: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
-    image_volumes: dict[str, list[str]] = field(default_factory=dict)
-    """The paths that `find_image_volumes` reports, by image. Containers get no volumes from them."""
     compose_containers: list[ComposeContainer] = field(default_factory=list)
     """The foreign containers."""
     second_servers: Sequence[Sequence[str]] = ()
@@ -368,10 +366,6 @@ class MemoryEngine:
         await self._reach()
         found = (each for each in self.named_volumes.values() if each.name in names and each.size_bytes == 0)
         return {each.name for each in found if not self.volumes.get(each.name)}
-
-    async def find_image_volumes(self, image: str) -> Sequence[str] | None:
-        """Return the entry of `image_volumes`, if the image is on this host."""
-        return None if self._build_of(image) is None else self.image_volumes.get(image, [])
 
     async def list_compose_containers(self) -> Sequence[ComposeContainer]:
         await self._reach()

@@ -13,7 +13,8 @@ from node.compose.project import Project
 from node.model import LaunchConfig, ServiceConfig
 from node.model.images import split_image
 from node.model.local_images import is_local
-from node.state.resources.volumes import is_within, local_data
+from node.state.resources.volume_needs import local_data
+from node.state.resources.volumes import is_within
 from node.state.units import launches_of
 
 

@@ -253,7 +253,6 @@ class EngineContract:
 
     async def test_missing_image_is_told_apart(self, engine: Engine) -> None:
         assert not await engine.has_image("corral-test/nowhere:1")
-        assert await engine.find_image_volumes("corral-test/nowhere:1") is None
         with pytest.raises(EngineError) as refused:
             await engine.create(self.spec("corral-test/nowhere:1"))
         assert refused.value.code == "image-missing"
