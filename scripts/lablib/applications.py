@@ -68,6 +68,10 @@ RECIPES = {
         ("python3-pip", "python3-aiohttp", "python3-asyncpg"),
         Image("python:3.13-slim", layers=(), command=("python3",)),
     ),
+    "django": Recipe(
+        ("python3-django", "python3-psycopg2"),
+        Image("corral-test/django:latest", layers=(), command=("python3",)),
+    ),
     "mariadb": Recipe(
         ("mariadb-server-core", "mariadb-client-core"),
         Image(
