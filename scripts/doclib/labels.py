@@ -45,11 +45,13 @@ Set these with `node host label`.
 """
 SECTIONS = {
     "data": {
-        f"{VOLUMES_LABEL}=shared": "Several containers may write to its volumes. Never use this for a database.",
+        f"{VOLUMES_LABEL}=shared": (
+            "Several containers may write to its volumes, also in an upgrade. A known database server stays alone."
+        ),
         f"{VOLUMES_LABEL}=per-host": "Each host has its own copy of the volumes, and at most one container.",
         f"{MOVE_LABEL}=always": (
             "The container may start on another host **without its data**. Each upgrade empties its anonymous volumes."
-            " Removing the label keeps the named volumes and folders in use, and asks before it gives up other data."
+            " Removing the label keeps the named volumes and folders in use."
         ),
         f"{MOVE_LABEL}=no": "The container waits for its host, so it never runs twice.",
         f"{BACKUP_LABEL}=6h": "The backup schedule of a standalone container or sidekick. Also with `.keep`, `.mode`"
@@ -77,7 +79,7 @@ SECTIONS = {
         "zone=a": "Hosts that can fail together. Containers and voters are spread over the zones.",
         f"{hosts.VOTE_LABEL}=no": "The host should not vote; `node cluster demote` and `promote` set this label.",
         f"{hosts.DATA_SEARCH_LABEL}=optional": "While the host is down, new services start without waiting for"
-        " [data that it may have](../concepts/volumes.md#data-that-exists-already).",
+        " [data that it may have](../concepts/volumes.md#2-look-first).",
         f"{API_NAMES_LABEL}=h1.example.org": "Further names and addresses for the API's certificate.",
         f"{hosts.NAME_LABEL}=h1": "The host's name. Corral sets it, for use in placement rules.",
     },

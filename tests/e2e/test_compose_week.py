@@ -31,7 +31,7 @@ def fault_of(runner: ComposeRunner, root: str, action: Action) -> str | None:
         if status == 0:
             return f"is no exception any more\n{said}"
         status, printed, said = run(runner, root, action.instead)
-    warns = runner.hosts == HOSTS and "WARN" in said.upper().replace("WARNING:  ", "")
+    warns = runner.hosts == HOSTS and any(line.startswith("WARN[") for line in said.splitlines())
     return f"exit {status}, printed {printed!r}\n{said}" if status or printed != action.prints or warns else None
 
 

@@ -92,8 +92,8 @@ DJANGO = Week(
         Action("the worker sees an upload", "retry compose exec -T web ls /media/cat.small", "/media/cat.small"),
         Action("migrate", "compose run --rm -T web python /src/app.py migrate | grep -c OK", "2"),
         Action("edit", f"sed -i s/version-1/version-2/ src/app.py; commit; up --build; retry {_GET}", "version-2"),
-        Action("scale", "up --scale web=3 --scale worker=2; compose exec -T web ls /media", "cat.jpg cat.small"),
-        Action("scale back", f"up --scale web=1 --scale worker=1; retry {_GET}", "version-2"),
+        Action("scale", "compose scale web=3 worker=2 >&2; compose exec -T web ls /media", "cat.jpg cat.small"),
+        Action("scale back", f"compose scale web=1 worker=1 >&2; retry {_GET}", "version-2"),
         Action("dump", "compose run --rm -T db sh -c 'pg_dump -h db -c' >../dump.sql; grep -c ^COPY ../dump.sql", "2"),
         Action("shell", "echo 'ls $PGDATA/PG_VERSION' | compose run --rm -T db bash | grep -c PG_", "1"),
         Action(
@@ -153,7 +153,7 @@ WORDPRESS = Week(
         Action("the tool writes beside the site", "compose run --rm -T --entrypoint touch cli /var/www/html/plugin"),
         Action(
             "edit",
-            "sed -i 's/_NAME: wp/&, DEBUG: x/' compose.yaml; commit; up; compose exec -T site ls plugin",
+            "sed -i 's/_NAME: wp/&, A: b/' compose.yaml; commit; up; compose exec -T site ls plugin",
             "plugin",
         ),
         Action("dump", f"""{_SQL} -e "SELECT option_value FROM wp_options WHERE option_name='blogname'" >../name"""),
@@ -167,7 +167,7 @@ WORDPRESS = Week(
         Action("recreate", f"up --force-recreate; {_CLI} get", "Blog"),
         Action(
             "scale",
-            "up --scale site=2",
+            "compose scale site=2 >&2",
             differs=SCALED_WRITER,
             instead="sed -i 's/site: {<<: .site,/& deploy: {replicas: 2},/' compose.yaml; commit; up",
         ),

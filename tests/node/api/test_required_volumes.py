@@ -10,7 +10,7 @@ from node.model import Volume
 from node.ports import EngineVolume
 from tests.fakes.states import grown, node_id, with_service, with_stack
 from tests.node.api.test_compose_projects import Site
-from tests.node.plan.leader.placement.test_volume_homes import after
+from tests.node.plan.leader.placement.test_volumes import after
 
 PROJECT = "/v1/projects/1a5"
 LAUNCH = {"imageUuid": "docker:a", "dataVolumes": ["db:/data:ro,nocreate"]}
