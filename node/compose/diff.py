@@ -18,11 +18,11 @@ from node.state.rules.engine import without_no_create
 from node.state.service_kinds import has_no_image
 from node.state.traffic.domains import without_hashes
 
-Effect = Literal["upgrade", "update", "scale", "links", "route", "recreate"]
+Effect = Literal["upgrade", "update", "scale", "links", "route", "share", "recreate"]
 """What is needed to apply a difference.
 
-`upgrade` replaces the containers. `update` changes the service's own fields and keeps its containers. `scale`, `links`
-and `route` change only its replica count, links or routing. `recreate` means that a new service is needed.
+`upgrade` replaces the containers. `update` changes the service's own fields and keeps its containers. `scale`, `links`,
+`route` and `share` change only its replica count, links, routing or shared volumes. `recreate` needs a new service.
 """
 
 _SETS = ("ports", "expose", "volumes", "cap_add", "cap_drop", "devices", "extra_hosts", "security_opt", "secrets")

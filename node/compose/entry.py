@@ -177,6 +177,7 @@ SERVICE_KEYS: Converters = {
     **_same_name_keys("description", values.text),
     **_same_name_keys("retain_ip", values.boolean),
     **_same_name_keys("metadata", _metadata),
+    **_same_name_keys("shared_volumes", lambda value: tuple(values.texts(value))),
 }
 """The keys that set ServiceConfig fields."""
 _BALANCER_KEYS: Converters = {**LAUNCH_KEYS, **_same_name_keys("ports expose", lambda value: read_ports(value, ""))}

@@ -45,6 +45,7 @@ _NO_MODELS = "run it as a service with an image"
 
 _RANCHER_KEYS = {
     **_honoured("health_check metadata retain_ip upgrade_strategy description start_on_create milli_cpu_reservation"),
+    **_honoured("shared_volumes", "in exports: the volumes on which the service's image may run more than once"),
     **_honoured("load_balancer_config certs default_cert", "of a load balancer"),
     **_honoured("lb_config", "of a load balancer; with the image `rancher/lb-service-haproxy`, links lead nowhere"),
     **_honoured("external_ips", "of an external service"),

@@ -18,20 +18,24 @@ from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.project import HASH, ComposeService, Project
 from node.lists import abbreviate
 from node.model import STEADY_MS, LaunchConfig, ServiceConfig
+from node.state.jobs import runs_once
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import MOVE_LABEL
 from node.state.rules.clashes import can_start_first
+from node.state.rules.databases import is_known_server
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import MAX_NAMED, abandoned_data, without_relative_paths
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
-from node.state.rules.single_writer import why_old_stops_first
+from node.state.rules.single_writer import VOLUMES_LABEL, why_old_stops_first
 from node.state.service_kinds import runs_containers
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource, lifted_restrictions
 from node.state.traffic.traefik import is_traefik
 from node.state.units import launches_of
 
-Step = Literal["create", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"]
+Step = Literal[
+    "create", "share", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"
+]
 """One operation of a plan, on a service or a secret.
 
 `create` adds a missing service or secret. `update` changes a secret's value, or service fields that need no new
@@ -40,10 +44,11 @@ them back. `scale` sets the number of containers, `start` starts a new or stoppe
 service that the files no longer have.
 
 `link` sets a service's links, and `route` its domains, selectors, networks, load balancer rules and backup settings.
+`share` sets its shared volumes, and comes before `upgrade` and `scale`, which depend on those.
 """
 STOPPED = ("inactive", "deactivating")
 """The states in which a service counts as stopped."""
-_BY_EVERY_UP: Mapping[str, Step] = {"scale": "scale", "links": "link", "route": "route"}
+_BY_EVERY_UP: Mapping[str, Step] = {"scale": "scale", "links": "link", "route": "route", "share": "share"}
 """The effects that need no --upgrade, each with its step."""
 
 
@@ -411,9 +416,22 @@ def _plan_changes(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         _plan_upgrade(planned, running, wanted, options)
     elif unapplied and options.command != "diff":
         planned.warning = f"Service {planned.name} is out of sync with local configuration file"
+    planned.wanted = _plan_sharing(planned, old, planned.wanted)
+    if "upgrade" in planned.steps:
+        planned.note = _note_on_data(planned.name, running, planned.wanted, options)
     for effect, step in _BY_EVERY_UP.items() if options.command == "up" else ():
-        if why := _changed(found, effect):
+        if why := _changed(planned.differences, effect):
             planned.steps[step] = why
+
+
+def _plan_sharing(planned: PlanEntry, old: ServiceConfig, wanted: ComposeService) -> ComposeService:
+    """Return `wanted` with the volumes that stay shared: only the upgrade of a single container takes any away."""
+    kept = () if old.scale <= 1 and "upgrade" in planned.steps else old.shared_volumes
+    before, after = sorted(set(old.shared_volumes)), sorted({*wanted.config.shared_volumes, *kept})
+    if before != after:
+        difference = Difference("shared_volumes", before or None, after or None, "share")
+        planned.differences = [*planned.differences, difference]
+    return replace(wanted, config=msgspec.structs.replace(wanted.config, shared_volumes=tuple(after)))
 
 
 def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
@@ -438,7 +456,6 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         if options.is_release and not (options.is_atomic or options.abandon_data):
             planned.made_read_only = _made_read_only(running, wanted.config)
         planned.abandons_data = options.abandon_data or bool(planned.made_read_only)
-        planned.note = _note_on_data(planned.name, running, wanted, options)
 
 
 def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
@@ -454,7 +471,11 @@ def _note_on_data(name: str, running: RunningService, wanted: ComposeService, op
     old, new = running.service.config, wanted.config
     lost = running.loses(new)
     before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
-    order = wanted.strategy.start_first and why_old_stops_first(before, new, running.anonymous_volumes)
+    is_server = not (runs_once(new.launch) or new.schedule or running.state in STOPPED)
+    would_overlap = wanted.strategy.start_first or (options.is_release and is_server and not wanted.sets_order)
+    order = would_overlap and why_old_stops_first(before, new, running.anonymous_volumes)
+    if order and VOLUMES_LABEL in order and any(map(is_known_server, after)):
+        order = "the old container stops first, as two database servers would corrupt its data"
     has_new_image = name in options.new_builds or [each.image for each in before] != [each.image for each in after]
     stale = _note_on_old_files(after, running.anonymous_volumes) if has_new_image else ""
     notes = (lost and f"its data in {lost} is left behind", order, stale)

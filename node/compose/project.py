@@ -189,6 +189,8 @@ class Project:
     declares_networks: bool = False
     own_volumes: frozenset[str] = frozenset()
     """The names in the cluster of the mounted volumes that belong to the project, which external volumes do not."""
+    with_profiles: frozenset[str] = frozenset()
+    """The services that are only active with a profile."""
     is_legacy: bool = False
     """Whether a service comes from a file of version 1."""
 

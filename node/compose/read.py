@@ -199,6 +199,7 @@ def _project(
         builds=builds,
         declares_networks=bool(tree["networks"]),
         own_volumes=frozenset(mounts.own_volumes),
+        with_profiles=frozenset(service_name(key) for key, each in services.items() if "profiles" in each.entries()),
         is_legacy=any(each.source.is_legacy for each in services.values()),
     )
 

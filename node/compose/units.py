@@ -394,6 +394,7 @@ def _without_containers(entry: ServiceEntry, fields: Mapping[str, Any]) -> Servi
     dropped = (
         "scale",
         "retain_ip",
+        "shared_volumes",
         "depends_on",
         "schedule",
         *(() if KINDS[entry.kind].has_containers else ("has_vip",)),

@@ -70,7 +70,7 @@ _API_NAMES = {
     "has_vip": "assignServiceIpAddress",
 }
 """Fields that a service's row and its commands share, with their names in the API."""
-_EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
+_EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}, "sharedVolumes": ()}
 """The values that null stands for; for other fields, null changes nothing."""
 
 
@@ -143,6 +143,7 @@ def _values(call: Call, row: Service) -> Values:
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks, version),
         "selectorContainer": row.selector_container or None,
         "selectorLink": row.selector_link or None,
+        "sharedVolumes": list(row.shared_volumes) or None,
         "skipDependencies": list(row.skip_dependencies) or None,
         "upgrade": upgrade_values(row),
         "upgradeFailure": row.upgrade_failure or None,
@@ -180,6 +181,8 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         if field in fields:
             text = (fields[field] or "").strip()
             fields[field] = None if text == getattr(row, field) else text
+    if tuple(fields.get("shared_volumes", ())) == row.shared_volumes:
+        fields.pop("shared_volumes", None)
     if fields.get("has_vip") == row.has_vip:
         fields.pop("has_vip", None)
     if fields.get("depends_on") == row.depends_on == {}:
@@ -292,6 +295,11 @@ SERVICE = Definition(
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", CREATE, max_items=MAX_SIDEKICKS),
         "selectorContainer": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
         "selectorLink": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
+        "sharedVolumes": define(
+            "array[string]",
+            CREATE | UPDATE | NULLABLE,
+            description="the volumes and folders to which several containers of the service may write at once",
+        ),
         "skipDependencies": define(
             "array[string]",
             UPDATE | NULLABLE,
@@ -386,7 +394,7 @@ _CONTAINER_RELATED_FIELDS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
     *("backup", "domainWarnings", "networks", *JOB_FIELDS),
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
-    "upgradePace",
+    *("sharedVolumes", "upgradePace"),
 )
 
 DNS_SERVICE = replace(

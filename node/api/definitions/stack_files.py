@@ -64,6 +64,7 @@ lazy from node.compose.plan import (
     plan_project,
 )
 lazy from node.compose.read import ComposeFile, ComposeInput, read_project
+lazy from node.compose.sharing import with_shared_volumes
 
 type _Plan = tuple[Project, list[PlanEntry], tuple[str, ...]]
 
@@ -155,7 +156,7 @@ def _plan(
     state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
     if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
         project = replace(project, is_isolated=True)
-    project = _on_one_host(project, state, stack.environment_id, rows)
+    project = with_shared_volumes(_on_one_host(project, state, stack.environment_id, rows))
     if isinstance(stack, Stack):
         project = _with_manual_options(project, stack, rows)
     secrets.check_old_data(each.config for each in project.services.values())
@@ -341,6 +342,8 @@ def _changes(plan: Sequence[PlanEntry], ids: dict[str, int], abandon: bool) -> I
         if each.wanted and "create" not in each.steps:
             id_, config, pace = ids[each.name.lower()], each.wanted.config, asdict(each.wanted.strategy)
             pace["abandon_data"] = abandon
+            if "share" in each.steps:
+                yield UpdateService(id=id_, shared_volumes=config.shared_volumes)
             if "upgrade" in each.steps:
                 yield UpgradeService(id=id_, launch=config.launch, sidekicks=config.sidekicks, **pace)
             fields = {name: getattr(config, name) for step in each.steps for name in _UPDATED.get(step, ())}

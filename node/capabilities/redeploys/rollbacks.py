@@ -188,7 +188,7 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
             plan.obstacles.append(f"{row.name} {way}")
         else:
             if only is None:
-                released = replace(released, settings=replace(released.settings, scale=row.scale))
+                released = _with_scale_of(row, released)
             plan.changes += (*_restore_settings(view, row, released), *way)
             restored.append(released)
             if not STATE_TRAITS[row.state].runs and (only is None or row.id in view.stack.releases[-1].retired):
@@ -200,6 +200,12 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
         plan.changes[:0] = _withdraw(row, restored, stops=not runs_on)
     plan.lifted, plan.unpinned = _lifted_by(view, restored), _describe_unpinned(view, target)
     return plan
+
+
+def _with_scale_of(row: Service, released: ReleasedService) -> ReleasedService:
+    """Return `released` with the present scale, and with the volumes that those replicas share."""
+    shared = {*(released.settings.shared_volumes or ()), *(row.shared_volumes if row.scale > 1 else ())}
+    return replace(released, settings=replace(released.settings, scale=row.scale, shared_volumes=tuple(sorted(shared))))
 
 
 def _describe_unpinned(view: StackView, target: Release) -> list[str]:

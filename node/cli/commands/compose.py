@@ -38,6 +38,7 @@ from node.cli.output import clean
 from node.cli.releasing import describe_release, restore_release, rolls_back_by_release
 from node.cli.session import ApiSession, is_coloured, pass_session
 from node.compose.plan import PlanEntry, PlanOptions
+from node.compose.sharing import with_shared_volumes
 from node.compose.syntax import render_yaml
 from node.compose.write import merged_config
 from node.config import VERSION
@@ -157,7 +158,7 @@ def _load_deployment(
     if warns:
         is_from_git = options.input_digests is not None
         project = adapt_to_cluster(project, stack, report, where, uploads=deploys, is_from_git=is_from_git)
-        project = with_revisions(project, stack, is_release=releases and not project.is_legacy)
+        project = with_revisions(with_shared_volumes(project), stack, is_release=releases and not project.is_legacy)
     return Deployment(project, stack, report, options.input_digests)
 
 

@@ -343,6 +343,8 @@ class Deployment:
         if wanted and "route" in steps:
             self.report.info(f"Updating {name}: {steps['route']}")
             stack.route(name, wanted)
+        if wanted and "share" in steps:
+            stack.update(name, {"sharedVolumes": wanted.config.shared_volumes})
         if wanted and "update" in steps:
             self.report.info(f"Updating {name}")
             stack.update(name, service_body(wanted.config))

@@ -230,6 +230,7 @@ class RemoteStack:
         body |= {name: value for name, value in (self._routing(service) | networks_body(config)).items() if value}
         if KINDS[config.kind].has_containers:
             body |= {"scale": config.scale, "retainIp": config.retain_ip}
+            body |= {"sharedVolumes": config.shared_volumes} if config.shared_volumes else {}
             body |= {"upgradePace": upgrade_strategy_body(service)} if service.strategy.default_pace else {}
         if config.launch != NO_LAUNCH:
             body |= launch_bodies(config)
@@ -369,6 +370,7 @@ def config_of(row: Json) -> ServiceConfig:
         sidekicks=tuple(sidekicks),
         metadata=row.get("metadata") or {},
         retain_ip=bool(row.get("retainIp")),
+        shared_volumes=tuple(row.get("sharedVolumes") or ()),
         depends_on=row.get("dependsOn") or {},
         **routing_fields(row),
     )

@@ -119,6 +119,7 @@ DIFFERENCES = (
     (r"type container(Copy|Forward)|\w+ actions extra (attach|copy|forward)", "`node run`, `cp` and `port-forward`"),
     (r"\w+ field extra upgradeFailure", "an upgrade that is rolled back may leave the one before it `upgraded`"),
     (r"\w+ field assignServiceIpAddress\.(update|description)", "a running service can get a stable address"),
+    (r"\w+ field extra sharedVolumes", "a service has one writer on a volume, unless it says otherwise"),
     (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),
     (r"\w+ field extra skipDependencies", "one start or upgrade need not wait for others: `compose up --no-deps`"),
     (r"type (backupRepository|backupVolumeList|snapshotList(Input)?|volumeTask)", "backups of volumes, with restic"),

@@ -14,7 +14,7 @@ from node.model import RefusedError, State
 from node.plan.host.spec import render_spec
 from node.state.protection import ProtectionCache
 from node.state.rules.privileges import host_privileges
-from tests.fakes.states import launch
+from tests.fakes.states import launch, searches
 from tests.node.api.client import Answer, make_service
 from tests.node.api.resources.test_methods import add_container, report
 from tests.node.api.test_privileges import called, run
@@ -64,6 +64,8 @@ class Site:
         apply = self.world.replica.apply
         link = {"serviceLink": {"serviceId": made["target"]["id"]}}
         assert (await root.post(f"{made['main']['links']['self']}/?action=addservicelink", link)).status == 200
+        for search in searches(self.world.replica.state):
+            apply(search)
         for place, name in enumerate(("neighbour", "writer", "mine"), 20):
             row = add_container(self.world.replica, self.number(name), 1, place)
             report(self.world.replica, row, status="running", starts=1, external_id=name)

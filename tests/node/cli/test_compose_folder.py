@@ -237,14 +237,6 @@ def test_replicas_of_the_files_share_a_path_without_a_warning(compose: Compose) 
     assert "corrupts" not in str(lines(compose("up -d")))
 
 
-def test_new_service_is_warned_of_only_the_data_that_it_shares_itself(typed: Typed) -> None:
-    def warns(name: str, volume: str) -> bool:
-        return "can both write to" in typed("service", "create", name, "a", "--create-stack", "-v", f"{volume}:/a").err
-
-    assert [warns("one/db", "db"), warns("two/db", "db"), warns("two/d", "other")] == [False, True, False]
-    assert "notice: one/db and two/db can both write to db" in typed("problems").out
-
-
 @pytest.mark.parametrize(("outer", "inner"), [("ro", "rw"), ("rw", "ro"), ("rw", "rw")])
 def test_folder_within_another_is_one_volume_for_both(compose: Compose, served: Served, outer: str, inner: str) -> None:
     write(

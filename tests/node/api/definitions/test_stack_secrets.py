@@ -198,8 +198,7 @@ async def test_launch_gets_a_new_password_once_the_old_data_is_gone() -> None:
     await wiki.launch(WITH_DATA, PASSWORD="canary")
     await wiki.client.delete(wiki.url)
     state = wiki.replica.state
-    hosts = {id_: msgspec.structs.replace(host, volumes=()) for id_, host in state.hosts.items()}
-    wiki.replica.restore(msgspec.structs.replace(state, hosts=hosts))
+    wiki.replica.restore(msgspec.structs.replace(state, volumes={}))
     assert (await wiki.launch(WITH_DATA, PASSWORD="another"))["environment"] == {"PASSWORD": SECOND}
 
 
