@@ -28,7 +28,7 @@ from node.state.rules.privileges import ANONYMOUS_VOLUME
 from node.state.units import launches_of
 
 IGNORE_COMPOSE = "ignoreCompose"
-"""The query parameter that exempts all containers that were found, with the value `true`, but no silent host."""
+"""The query parameter that exempts containers, but no silent host: names between commas, or `true` to adopt all."""
 REQUIRE_ALL_HOSTS = "requireAllHosts"
 """The query parameter with which every silent host refuses: for a client that has pinned the services on its own."""
 MAX_NAMED = 8
@@ -62,11 +62,14 @@ async def check_no_compose_project(call: Call, command: c.AnyCommand, *, is_priv
     hosts = [host for host in call.index.owned("hosts", new.environment_id) if host.removed is None]
     replies = await call.node.volumes.find_compose_containers([host for host in hosts if host.up], new.stack)
     _check_silent_hosts(call, new, hosts, replies.keys())
-    if call.query.get(IGNORE_COMPOSE) == "true":
+    if (ignored := call.query.get(IGNORE_COMPOSE, "").split(",")) == ["true"]:
         return
-    found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()))
+    found = (_Found(host, each) for host in hosts for each in replies.get(host.id, ()) if each.name not in ignored)
     if conflicts := await _find_conflicts(call, new, found):
-        raise ApiError("Conflict", _describe(conflicts) if is_privileged else _describe_briefly(new.stack))
+        if not is_privileged:
+            raise ApiError("Conflict", _describe_briefly(new.stack))
+        names = list(dict.fromkeys(each.container.name for each in conflicts[:MAX_NAMED]))
+        raise ApiError("Conflict", _describe(conflicts, names), extra={"missing": names})
 
 
 async def _find_conflicts(call: Call, new: _Creation, found: Iterable[_Found]) -> list[_Found]:
@@ -137,12 +140,12 @@ def _data_on(call: Call, host: Host) -> Iterator[str]:
     yield from host.outdated_volumes
 
 
-def _describe(conflicts: Sequence[_Found]) -> str:
+def _describe(conflicts: Sequence[_Found], names: Sequence[str]) -> str:
     with_folders = [host.name for host, container in conflicts if any(map(is_folder, container.data))]
     here = f" --here` in its folder on {with_folders[0]}" if with_folders else "`"
     advice = (
         f"take the project over with `node compose up -d --adopt{here}, or use another name; to go on without all that"
-        " data, add --abandon-data, or remove the containers"
+        f" data, add {' '.join(f'--abandon-data {name}' for name in names)}, or remove the containers"
     )
     return f"Docker Compose has {_join('; ', [_title(*each) for each in conflicts])}: {advice}"
 

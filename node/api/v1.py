@@ -157,7 +157,8 @@ class Api:
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
-            response = ApiError(refused.code, str(refused), field=refused.field).response()
+            extra = {"missing": refused.missing} if refused.missing else {}
+            response = ApiError(refused.code, str(refused), field=refused.field, extra=extra).response()
         except Unavailable as missing:
             response = unavailable_error(missing).response()
         if exchange.audited is not None:

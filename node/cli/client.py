@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from functools import cache, partial
 from typing import Any
 
-from node.cli.errors import CliError, NoNode
+from node.cli.errors import CliError, NoNode, abandon_flags
 from node.cli.output import render_moment
 from node.cli.reach import Target
 from node.cli.trust import explain_verify_error, make_trust_context, read_authority
@@ -305,7 +305,8 @@ def _may_have_happened(method: str, error: Mapping[str, Any]) -> bool:
 
 def _advice(error: Mapping[str, Any]) -> str | None:
     if error.get("fieldName") == "abandonData":
-        return "with --abandon-data every upgrade of this command goes on; that data stays on its host"
+        flags = abandon_flags(error.get("missing") or ["NAME"])
+        return f"mount that data as before; to go on without it, which leaves it on its host, add {flags}"
     if error.get("fieldName") == "empty":
         return "choose a host with the data; to start without it, add --empty"
     if error.get("code") == "Method not allowed":

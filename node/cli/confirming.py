@@ -16,7 +16,7 @@ from node.cli.output import clean
 from node.cli.session import ApiSession
 
 abandon_option = click.option(
-    "--abandon-data", is_flag=True, help="Go on even if the new containers lack data that the old ones write to."
+    "--abandon-data", multiple=True, metavar="NAME", help="Go on without the data in this volume or path; repeatable."
 )
 
 

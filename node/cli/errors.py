@@ -3,14 +3,16 @@
 Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 4 problems were listed, 130 interrupted.
 """
 
+import shlex
 import shutil
 import sys
+from collections.abc import Iterable
 from typing import IO, Any
 
 import click
 
 from node.cli.naming import program as program, with_program_name as with_program_name
-from node.cli.output import wrap_message
+from node.cli.output import clean, wrap_message
 
 DONE = 0
 FAILED = 1
@@ -28,6 +30,11 @@ def say(text: str, file: IO[Any] | None = None) -> None:
     lines = wrap_message(text, shutil.get_terminal_size().columns) if place.isatty() else [text]
     for line in lines:
         click.echo(line, file=place)
+
+
+def abandon_flags(names: Iterable[str]) -> str:
+    """Return the options that give up the data with these names."""
+    return clean(shlex.join(word for name in dict.fromkeys(names) for word in ("--abandon-data", name)))
 
 
 class CliError(click.ClickException):

@@ -2,9 +2,10 @@
 
 import re
 import uuid
+from collections.abc import Sequence
 from typing import Any
 
-from node.cli.errors import CliError
+from node.cli.errors import CliError, abandon_flags
 from node.cli.following import PollResult, follow
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession
@@ -70,25 +71,39 @@ def rolls_back_by_release(stack: Json) -> bool:
     return latest is not None and (latest["state"] != "succeeded" or "rollback" not in stack["actions"])
 
 
-def restore_release(session: ApiSession, stack: Json, number: int | None, *, yes: bool) -> Json:
+def restore_release(
+    session: ApiSession, stack: Json, number: int | None, given_up: Sequence[str], *, yes: bool
+) -> Json:
     """Roll a stack back to a release, by default the one that served last, and return the new release.
 
     Unless `yes` is set, the user is asked before an earlier image runs on data that a later one has used, a
-    domain loses a restriction, or a scheduled job is left with a build that may be later than the release.
+    domain loses a restriction, or a scheduled job is left with a build that may be later than the release. Data
+    that a service loses must be in `given_up`, or be confirmed at a terminal.
     """
     if not stack.get("release"):
         raise CliError(f"stack {clean(stack['name'])} has no releases", try_="see `node service history SERVICE`")
-    try:
-        return run_release(session, stack, "restorerelease", {"number": number})
-    except ApiFailure as failure:
-        if "release" not in failure.body:
-            raise
-        number, warning = failure.body["release"], clean(failure.why or "")
-        if failure.body.get("risksData"):
-            warning += f"; `node volume backup {clean(stack['name'])}` saves the data first"
+    body: Json = {"number": number, "abandonData": list(given_up)}
+    while True:
+        try:
+            return run_release(session, stack, "restorerelease", body)
+        except ApiFailure as failure:
+            if "release" not in failure.body:
+                raise
+            body |= _confirm_risks(session, clean(stack["name"]), failure, body, yes=yes)
+
+
+def _confirm_risks(session: ApiSession, stack: str, failure: ApiFailure, body: Json, *, yes: bool) -> Json:
+    """Ask about the risks for which a rollback was refused, and return the fields with which it is accepted."""
+    number, warning = failure.body["release"], clean(failure.why or "")
+    if lost := failure.body.get("missing"):
+        try_ = f"deploy its files with that mount; to leave the data on its host, add {abandon_flags(lost)}"
+        session.confirm_loss(CliError(warning, try_=try_), lost, yes=yes)
+        return {"number": number, "abandonData": [*body["abandonData"], *lost]}
+    if failure.body.get("risksData"):
+        warning += f"; `node volume backup {stack}` saves the data first"
     session.note(f"warning: {warning}")
-    session.confirm(f"Roll {clean(stack['name'])} back to release {number}?", yes=yes)
-    return run_release(session, stack, "restorerelease", {"number": number, "downgrade": True})
+    session.confirm(f"Roll {stack} back to release {number}?", yes=yes)
+    return {"number": number, "downgrade": True}
 
 
 def describe_release(stack: Json, release: Json) -> str:

@@ -270,6 +270,13 @@ class ApiSession:
         if not click.confirm(question, err=True):
             raise CliError("nothing was done")
 
+    def confirm_loss(self, refusal: CliError, names: Sequence[str], *, yes: bool) -> None:
+        """Ask whether to give up the data `names`. Raises `refusal` if nothing can be asked: --yes is no consent."""
+        if yes or not sys.stdin.isatty():
+            raise refusal from None
+        refusal.show()
+        self.confirm(clean(f"Go on without the data in {', '.join(names)}?"), yes=False)
+
 
 def pass_session[**P, T](func: Callable[Concatenate[ApiSession, P], T]) -> Callable[P, T]:
     """Decorate a command so that it gets a new ApiSession as its first argument, which is closed afterwards."""

@@ -33,8 +33,8 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """The exact digests to use, by image name. The tags of all other images are resolved again."""
     monitor_ms: int = 0
     """How long the new containers of each batch must keep running before the upgrade continues."""
-    abandon_data: bool = False
-    """Whether the user accepts that the new containers lack volumes or folders that the old ones write to."""
+    abandon_data: tuple[str, ...] = ()
+    """The data that the user gives up, by name: the new containers may lack only this (node.state.rules.kept_data)."""
     skip_dependencies: tuple[str, ...] = ()
     """Names in `depends_on` that this upgrade does not wait for."""
     keeps_primary: bool = False

@@ -20,11 +20,11 @@ from node.lists import abbreviate
 from node.model import STEADY_MS, LaunchConfig, ServiceConfig
 from node.state.jobs import runs_once
 from node.state.resources.slot_volumes import inherits_volume
-from node.state.resources.volumes import MOVE_LABEL
+from node.state.resources.volumes import MOVE_LABEL, is_folder, mounts_with_targets
 from node.state.rules.clashes import can_start_first
 from node.state.rules.databases import is_known_server
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import MAX_NAMED, abandoned_data, without_relative_paths
+from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent
 from node.state.rules.networks import is_internal_only
 from node.state.rules.published import PortSpec, wanted_ports
 from node.state.rules.single_writer import VOLUMES_LABEL, why_old_stops_first
@@ -63,12 +63,9 @@ class RunningService(NamedTuple):
     unwritten: Collection[str] = ()
     """The volumes and folders of its launch configs to which no container has written."""
 
-    def loses(self, new: ServiceConfig, old: ServiceConfig | None = None) -> str:
-        """Name the data that an upgrade to `new` would leave behind; `old` replaces the deployed config."""
-        old = old or self.service.config
-        return abbreviate(
-            abandoned_data(old, new.launch, new.sidekicks, self.anonymous_volumes, self.unwritten), MAX_NAMED
-        )
+    def loses(self, new: ServiceConfig) -> list[str]:
+        """List the data that an upgrade to `new` would leave behind."""
+        return abandoned_data(self.service.config, new.launch, new.sidekicks, self.anonymous_volumes, self.unwritten)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,8 +102,8 @@ class PlanOptions:
     """Whether to upgrade unchanged services too."""
     new_builds: Collection[str] = ()
     """The services that count as changed because their image tag now has another digest."""
-    abandon_data: bool = False
-    """Whether an upgrade may drop volumes that the old containers write to."""
+    abandon_data: Sequence[str] = ()
+    """The names of the volumes and paths with data that upgrades may drop."""
     confirm_upgrade: bool = False
     rollback: bool = False
     prune: bool = False
@@ -144,12 +141,10 @@ class PlanEntry:
     """A warning that the service differs from the files and is not being upgraded; otherwise empty."""
     note: str = ""
     """A note for the user on effects that are not evident from the files."""
-    abandons_data: bool = False
-    """Whether the upgrade is allowed to drop volumes that the old containers write to."""
+    abandons_data: Sequence[str] = ()
+    """The names of the volumes and paths with data that the upgrade may drop."""
     lifted_restrictions: str = ""
     """The restrictions that the whole plan takes from domains, in words."""
-    made_read_only: str = ""
-    """The volumes of relative paths that read-only copies replace, for which the user's consent is still needed."""
     wanted: ComposeService | None = None
     """The desired service, which the steps apply; None unless the files describe it. `create` includes its links."""
     after: Collection[str] = ()
@@ -187,6 +182,16 @@ class PlanError(Exception):
     """What to do about the reasons `hyphens` and `port`."""
 
 
+@dataclass(eq=False)
+class DataLossError(PlanError):
+    """A PlanError with the reason `data`."""
+
+    names: Sequence[str] = ()
+    """What `abandon_data` lacks."""
+    renames: Mapping[str, str] = field(default_factory=dict)
+    """The volumes among `names` that the files replace by others, each with its replacement."""
+
+
 def plan_project(project: Project, stack: RunningStack, options: PlanOptions) -> list[PlanEntry]:
     """Return the plan: one entry for each used secret, each selected service and each service to remove.
 
@@ -202,7 +207,7 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     for_needed = PlanOptions(options.command, start_stopped=options.start_stopped)
     services = [_plan_service(name, project, stack, options if name in named else for_needed) for name in names]
     if not options.is_atomic:
-        _check_keeps_data(services, stack)
+        _check_keeps_data(services, stack, project.aliases)
     order = {} if options.is_atomic else _order(project, upgrades=any("upgrade" in each.steps for each in services))
     known = {name.lower() for name in project.names.values()}
     orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
@@ -214,15 +219,37 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
 
 
-def _check_keeps_data(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
-    """Raise PlanError if an upgrade abandons data unasked. It names all that `abandon_data` would give up."""
-    losses = dict[str, str]()
+def _check_keeps_data(plan: Sequence[PlanEntry], stack: RunningStack, aliases: Mapping[str, str]) -> None:
+    """Raise DataLossError if an upgrade abandons data that the user has not named. The error names all such data."""
+    losses, renames = dict[str, list[str]](), dict[str, str]()
     for each in plan:
         if each.wanted and "upgrade" in each.steps and (running := stack.services.get(each.name.lower())):
-            losses[each.name] = running.loses(each.wanted.config)
-    if first := next((each.name for each in plan if losses.get(each.name) and not each.abandons_data), None):
-        others = [f"{name} would start without {lost}" for name, lost in losses.items() if lost and name != first]
-        raise PlanError("data", first, "; ".join((losses[first], *others)))
+            if lost := lacking_consent(running.loses(each.wanted.config), each.abandons_data, aliases):
+                losses[each.name] = lost
+            replaced = _replaced_volumes(running.service.config, each.wanted.config)
+            renames |= {aliases.get(old, old): new for old, new in replaced if old in lost and new not in aliases}
+    if losses:
+        shown = {name: abbreviate([aliases.get(one, one) for one in lost], MAX_NAMED) for name, lost in losses.items()}
+        first, *others = shown
+        why = "; ".join((shown[first], *(f"{name} would start without {shown[name]}" for name in others)))
+        names = dict.fromkeys(data_name(one, aliases) for lost in losses.values() for one in lost)
+        raise DataLossError("data", first, why, names=tuple(names), renames=renames)
+
+
+def _replaced_volumes(old: ServiceConfig, new: ServiceConfig) -> Iterator[tuple[str, str]]:
+    """Yield the old and the new name for each path at which a service gets a named volume in place of another."""
+    before, after = (
+        {
+            path: name
+            for one in launches_of(each.launch, each.sidekicks)
+            for name, path, _ in mounts_with_targets(one.data_volumes)
+            if not is_folder(name)
+        }
+        for each in (old, new)
+    )
+    return (
+        (name, after[path]) for path, name in before.items() if path in after and after[path] not in before.values()
+    )
 
 
 def _note_lifted_restrictions(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
@@ -453,23 +480,12 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         planned.steps["update"] = why
     if upgrade:
         planned.steps["upgrade"] = upgrade
-        if options.is_release and not (options.is_atomic or options.abandon_data):
-            planned.made_read_only = _made_read_only(running, wanted.config)
-        planned.abandons_data = options.abandon_data or bool(planned.made_read_only)
-
-
-def _made_read_only(running: RunningService, new: ServiceConfig) -> str:
-    """Name the volumes that a service loses, if all are relative paths that become read-only copies; else empty."""
-    launches = launches_of(new.launch, new.sidekicks)
-    copies = {
-        one.target for each in launches for one in each.secrets if not any(at.volume_at(one.target) for at in launches)
-    }
-    return "" if running.loses(new, without_relative_paths(running.service.config, copies)) else running.loses(new)
+        planned.abandons_data = options.abandon_data
 
 
 def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:
     old, new = running.service.config, wanted.config
-    lost = running.loses(new)
+    lost = abbreviate(running.loses(new), MAX_NAMED)
     before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
     is_server = not (runs_once(new.launch) or new.schedule or running.state in STOPPED)
     would_overlap = wanted.strategy.start_first or (options.is_release and is_server and not wanted.sets_order)

@@ -189,6 +189,8 @@ class Project:
     declares_networks: bool = False
     own_volumes: frozenset[str] = frozenset()
     """The names in the cluster of the mounted volumes that belong to the project, which external volumes do not."""
+    aliases: Mapping[str, str] = field(default_factory=dict)
+    """The names that files use for the environment's renamed volumes, by Docker's name, which launch configs have."""
     with_profiles: frozenset[str] = frozenset()
     """The services that are only active with a profile."""
     is_legacy: bool = False

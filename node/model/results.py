@@ -4,10 +4,13 @@
 an exception: handlers in `node.state` raise it, and `Replica.submit` raises it for its caller.
 """
 
+from collections.abc import Iterable
+
 import msgspec
 
 MAX_MESSAGE = 400
 """The longest stored refusal message, in characters. The state keeps thousands, and each may quote huge input."""
+MAX_MISSING = 10
 
 
 class Done(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True, tag=True):
@@ -27,6 +30,8 @@ class Refused(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True,
     """What was wrong and what to try, for a person."""
     field: str | None = None
     """The input field that caused the refusal, if any."""
+    missing: tuple[str, ...] = ()
+    """The names that the list `field` lacks for the command to be accepted; at most MAX_MISSING."""
 
 
 Result = Done | Refused
@@ -35,15 +40,16 @@ Result = Done | Refused
 class RefusedError(Exception):
     """The state refuses a command: nothing is changed.  Fields as in Refused."""
 
-    def __init__(self, code: str, message: str, field: str | None = None) -> None:
+    def __init__(self, code: str, message: str, field: str | None = None, missing: Iterable[str] = ()) -> None:
         super().__init__(message)
         self.code = code
         self.field = field
+        self.missing = tuple(dict.fromkeys(missing))[:MAX_MISSING]
 
     @property
     def refused(self) -> Refused:
         """The result to store."""
-        return Refused(code=self.code, message=_shorten(str(self)), field=self.field)
+        return Refused(code=self.code, message=_shorten(str(self)), field=self.field, missing=self.missing)
 
 
 def _shorten(message: str) -> str:

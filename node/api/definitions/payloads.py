@@ -31,9 +31,9 @@ def _batches() -> dict[str, Field]:
 
 
 _ABANDON_DATA = define(
-    "boolean",
+    "array[string]",
     CREATE | NULLABLE,
-    description="whether to upgrade even if the new containers lack data that the old ones write to",
+    description="the volumes and paths that the new containers may lack; a refusal lists them in `missing`",
 )
 _MONITOR = "how long each batch, also the last, must keep running; with rollbackAfterMillis, a crash rolls back"
 _ROLLBACK_AFTER = "how long new containers may take to run and be healthy before a rollback; null for no limit"

@@ -4,7 +4,7 @@ The steps of a release are ordinary actions on services. They are authorized and
 one, and are then applied together.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, get_args
 
 import trio
@@ -21,6 +21,8 @@ from node.compose.project import HASH
 from node.http.server.errors import ApiError
 from node.model import GitCommit, Release, ReleasedService, ReleaseState, Service, Stack
 from node.state.launch_history import version_numbered
+from node.state.resources.volume_aliases import aliases_in
+from node.state.rules.kept_data import data_name
 from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.releases import differing_fields, latest_number, snapshot_service, supports_releases
 from node.state.units import launches_of
@@ -165,6 +167,14 @@ def _with_running_digests(command: c.UpgradeService, row: Service) -> c.UpgradeS
     return replace(command, builds=kept | command.builds)
 
 
+def _data_refusal(view: StackView, target: Release, unmounts: Mapping[str, Sequence[str]]) -> ApiError:
+    aliases = aliases_in(view.state, view.stack.environment_id)
+    names = {name: [data_name(each, aliases) for each in lost] for name, lost in unmounts.items()}
+    losses = (f"starts {name} without what it has written to {', '.join(own)}" for name, own in names.items())
+    extra = {"release": target.number, "missing": sorted({each for own in names.values() for each in own})}
+    return ApiError("Conflict", f"release {target.number} {', and '.join(losses)}", field="abandonData", extra=extra)
+
+
 def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
     """Return the command of the action `restorerelease`: a new release with the configuration of an earlier one."""
     view, number = StackView(call.state, stack), data.get("number")
@@ -174,11 +184,15 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
         why = "".join(f" ({each.message or each.state})" for each in stack.releases if each.number == number)
         detail = f"stack {stack.name} has no {which} to go back to{why}: see `node stack releases {stack.name}`"
         raise ApiError("Conflict", detail, field="number")
-    plan = plan_rollback(view, target, None, downgrades=bool(data.get("downgrade")))
+    plan = plan_rollback(
+        view, target, None, downgrades=bool(data.get("downgrade")), given_up=data.get("abandonData") or ()
+    )
     if plan.obstacles:
         detail = f"release {target.number} cannot be restored, since {'; '.join(plan.obstacles[:5])}"
         raise ApiError("Conflict", f"{detail}: deploy its files instead")
-    risks = [f"starts {name} without what it has written to {volumes}" for name, volumes in plan.unmounts.items()]
+    if plan.unmounts:
+        raise _data_refusal(view, target, plan.unmounts)
+    risks = []
     if plan.kept:
         risks.append(
             f"gives {', '.join(plan.kept)} an image that is not the last to have run on the data, and that may fail to"
@@ -265,13 +279,17 @@ RELEASES = (
         id="restoreReleaseInput",
         plural="restoreReleaseInputs",
         fields={
+            "abandonData": define(
+                "array[string]",
+                CREATE | NULLABLE,
+                description="the volumes and paths that services may lose; a refusal lists them in `missing`",
+            ),
             "downgrade": define(
                 "boolean",
                 CREATE,
                 description=(
-                    "whether earlier images may run on data that later ones have used, the volumes of relative"
-                    " paths that were added since may be unmounted, domains may lose restrictions, and scheduled jobs"
-                    " may keep later builds"
+                    "whether earlier images may run on data that later ones have used, domains may lose restrictions,"
+                    " and scheduled jobs may keep later builds"
                 ),
             ),
             "key": RELEASE_KEY,

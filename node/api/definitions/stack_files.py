@@ -47,6 +47,7 @@ from node.state.resources.slot_volumes import anonymous_paths
 from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.rules.domains import route_of
+from node.state.rules.kept_data import unwritten_sources, volumes_in_use
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domain_edits import keep_manual_changes
@@ -153,21 +154,14 @@ def _plan(
     is_release: bool = False,
 ) -> _Plan:
     """Return the project, the plan and the warnings of the files; it runs in a thread."""
-    state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
+    state, project = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows))
     if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
         project = replace(project, is_isolated=True)
     project = with_shared_volumes(_on_one_host(project, state, stack.environment_id, rows))
     if isinstance(stack, Stack):
         project = _with_manual_options(project, stack, rows)
     secrets.check_old_data(each.config for each in project.services.values())
-    with_data: dict[int | None, list[Container]] = {}
-    for each in state.containers.values():
-        if each.anonymous_volumes and each.removed is None:
-            with_data.setdefault(each.service_id, []).append(each)
-    for row in rows:
-        actions = () if is_rollback_progressing(row) else STATE_TRAITS[row.state].moves
-        paths = anonymous_paths(with_data.get(row.id, ()))
-        running[row.name.lower()] = RunningService(to_compose_service(state, row), row.state, actions, paths)
+    running = _running(state, rows)
     command: Literal["up", "create"] = "up" if start else "create"
     options = PlanOptions(
         command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True, is_release=is_release
@@ -185,6 +179,20 @@ def _plan(
         return project, plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None
+
+
+def _running(state: State, rows: Sequence[Service]) -> dict[str, RunningService]:
+    containers: dict[int | None, list[Container]] = {row.id: [] for row in rows}
+    for each in state.containers.values():
+        if each.service_id in containers and each.removed is None:
+            containers[each.service_id].append(each)
+    found = {}
+    for row in rows:
+        actions, own = () if is_rollback_progressing(row) else STATE_TRAITS[row.state].moves, containers[row.id]
+        unwritten = unwritten_sources(state, row, volumes_in_use(state, row, own))
+        service = to_compose_service(state, row)
+        found[row.name.lower()] = RunningService(service, row.state, actions, anonymous_paths(own), unwritten)
+    return found
 
 
 def _other_domains(state: State, environment_id: int, own: Collection[int]) -> set[DomainSource] | None:
@@ -273,7 +281,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input, *, is_release: b
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
         services=tuple(_created(call, plan)),
-        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, bool(data.get("abandonData")))),
+        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, data.get("abandonData") or ())),
         links=_links(plan),
         routes=_routes(plan),
         secrets=await secrets.sealed(),
@@ -337,11 +345,13 @@ def _created(call: Call, plan: Sequence[PlanEntry]) -> Iterator[StackService]:
             yield StackService(uuid=call.new_uuid(), pace=pace, **fields)
 
 
-def _changes(plan: Sequence[PlanEntry], ids: dict[str, int], abandon: bool) -> Iterator[UpdateService | UpgradeService]:
+def _changes(
+    plan: Sequence[PlanEntry], ids: dict[str, int], abandon: Sequence[str]
+) -> Iterator[UpdateService | UpgradeService]:
     for each in plan:
         if each.wanted and "create" not in each.steps:
             id_, config, pace = ids[each.name.lower()], each.wanted.config, asdict(each.wanted.strategy)
-            pace["abandon_data"] = abandon
+            pace["abandon_data"] = tuple(abandon)
             if "share" in each.steps:
                 yield UpdateService(id=id_, shared_volumes=config.shared_volumes)
             if "upgrade" in each.steps:

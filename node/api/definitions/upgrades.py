@@ -122,7 +122,7 @@ def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | U
         start_first=bool(strategy.get("startFirst")),
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
         monitor_ms=strategy.get("monitorMillis") or 0,
-        abandon_data=bool(strategy.get("abandonData")),
+        abandon_data=tuple(strategy.get("abandonData") or ()),
         skip_dependencies=tuple(strategy.get("skipDependencies") or ()),
     )
 

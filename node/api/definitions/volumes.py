@@ -44,6 +44,7 @@ from node.ports import EngineError, EngineVolume
 from node.runtime.checkpoints import finish
 from node.state.resources.volume_claims import VolumeClaim, blocking_claim
 from node.state.resources.volumes import is_folder
+from node.state.rules.kept_data import may_be_written
 lazy from node.api.derived.volume_users import VolumeUser, copy_status, prepare_users, users_of
 
 MAX_USERS = 100
@@ -138,7 +139,7 @@ def _values(call: Call, row: ListedVolume) -> Values:
         "instanceId": instance and format_id("instance", instance.id),
         "isHostPath": is_path,
         "isPrunable": seen is not None and seen.is_own and not users and row.removed is None and copy is None,
-        "isWritten": stored is None or stored.content != "none",
+        "isWritten": stored is None or may_be_written(call.state, stored),
         "lastBackup": call.index.found(_last_backups).get((row.host_id, row.engine_name or row.name)),
         "path": row.path,
         "sizeBytes": seen and seen.size_bytes,

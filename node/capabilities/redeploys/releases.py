@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.capabilities.redeploys.rollbacks import StackView, is_completed_job, may_convert_data, plan_rollback
+from node.lists import abbreviate
 from node.model import STEADY_MS, Container, Release, Service
 from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
 from node.state.builds import is_current_version
@@ -18,6 +19,7 @@ from node.state.jobs import has_ended, is_job
 from node.state.launch_history import version_numbered
 from node.state.resources.volumes import MOVE_LABEL, anonymous_data
 from node.state.rules.affinity import is_global
+from node.state.rules.kept_data import MAX_NAMED
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import is_container_failing, is_container_ready, is_still_initializing, unhealthy_reason
 
@@ -223,7 +225,9 @@ def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.A
         )
     plan = plan_rollback(view, good, release.watched, downgrades=False)
     exceptions = [f"{name} {why}" for name, why in plan.kept.items()] + plan.obstacles
-    exceptions += (f"{name} would start without {volumes}" for name, volumes in plan.unmounts.items())
+    exceptions += (
+        f"{name} would start without its data in {abbreviate(lost, MAX_NAMED)}" for name, lost in plan.unmounts.items()
+    )
     outcome = f"rolled back to release {good.number}" + (f", but {'; '.join(exceptions)}" if exceptions else "")
     outcome += f"; that removes the restriction {', '.join(plan.lifted)}" if plan.lifted else ""
     outcome = "; ".join((outcome, *plan.unpinned))

@@ -1,8 +1,8 @@
 """Plans the commands that take a stack back to one of its releases, automatically or at a user's request.  Pure.
 
-A rollback never removes a service, abandons a named volume or runs a completed job again: an old migration may fail on
-a new schema. Once a newer image of any service has started on a volume, an earlier one returns to it only with consent.
-The volume of a project's relative path, which is often just configuration, is unmounted only with consent too.
+A rollback never removes a service or runs a completed job again: an old migration may fail on a new schema. Once a
+newer image of any service has started on a volume, an earlier one returns to it only with consent. A volume that was
+added since is unmounted only with consent that names it.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,7 +14,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from node import commands as c
-from node.lists import abbreviate
 from node.model import (
     STEADY_MS,
     Container,
@@ -35,6 +34,7 @@ from node.state.launch_history import version_numbered
 from node.state.protection import launches_in
 from node.state.resources.inherited_mounts import effective_launches
 from node.state.resources.slot_volumes import anonymous_paths
+from node.state.resources.volume_aliases import aliases_in
 from node.state.resources.volumes import (
     anonymous_data,
     folder_keys,
@@ -44,7 +44,7 @@ from node.state.resources.volumes import (
 )
 from node.state.rules.clashes import can_start_first
 from node.state.rules.domains import route_of
-from node.state.rules.kept_data import MAX_NAMED, abandoned_data, without_relative_paths
+from node.state.rules.kept_data import abandoned_data, lacking_consent, unwritten_sources, volumes_in_use
 from node.state.rules.single_writer import write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
@@ -90,8 +90,8 @@ class RollbackPlan:
     changes: list[c.ServiceCommand] = field(default_factory=list)
     kept: dict[str, str] = field(default_factory=dict)
     """The services that stay as they are because another image has started on their data: name → explanation."""
-    unmounts: dict[str, str] = field(default_factory=dict)
-    """The services that stay as they are because they would lose volumes of relative paths: name → those volumes."""
+    unmounts: dict[str, list[str]] = field(default_factory=dict)
+    """The services that stay as they are because they would lose data: name → its `abandoned_data`."""
     obstacles: list[str] = field(default_factory=list)
     """Why other services cannot go back."""
     lifted: list[str] = field(default_factory=list)
@@ -99,8 +99,8 @@ class RollbackPlan:
     unpinned: list[str] = field(default_factory=list)
     """A warning for each scheduled job whose build the release does not know, and so cannot restore."""
 
-    def asks_consent(self, name: str, why_kept: str, unmounted: str) -> bool:
-        """Note a service in `kept` and in `unmounts` where the text is not empty, and return whether either is."""
+    def asks_consent(self, name: str, why_kept: str, unmounted: list[str]) -> bool:
+        """Note a service in `kept` and in `unmounts` where the reason is not empty, and return whether either is."""
         self.kept |= {name: why_kept} if why_kept else {}
         self.unmounts |= {name: unmounted} if unmounted else {}
         return bool(why_kept or unmounted)
@@ -161,12 +161,14 @@ def rollback_target(view: StackView) -> Release | None:
     return None
 
 
-def plan_rollback(view: StackView, target: Release, only: Collection[int] | None, *, downgrades: bool) -> RollbackPlan:
+def plan_rollback(
+    view: StackView, target: Release, only: Collection[int] | None, *, downgrades: bool, given_up: Collection[str] = ()
+) -> RollbackPlan:
     """Plan the return to `target`, either automatic and `only` for the services with these ids, or requested.
 
     A requested rollback leaves the scale alone, as in Kubernetes: it follows the load, and not the code.
-    `downgrades` is the user's consent to run earlier images on data that later ones have used, and to unmount the
-    volumes of relative paths.
+    `downgrades` is the user's consent to run earlier images on data that later ones have used, and `given_up` names
+    the data that services may lose.
     """
     plan, wanted = RollbackPlan(), {each.id: each for each in target.services}
     added, restored, restarted = list[Service](), list[ReleasedService](), list[Service]()
@@ -180,8 +182,10 @@ def plan_rollback(view: StackView, target: Release, only: Collection[int] | None
             plan.obstacles += [_describe_removal(view, released.name)] if released else []
         elif released is None:
             added.append(row)
-        elif not downgrades and plan.asks_consent(
-            row.name, _why_data_forbids(view, row, released, later_writes), _unmounted_paths(view, row, released)
+        elif plan.asks_consent(
+            row.name,
+            "" if downgrades else _why_data_forbids(view, row, released, later_writes),
+            _lost_data(view, row, released, given_up, is_automatic=only is not None),
         ):
             continue
         elif isinstance(way := _restore_version(view, row, released), str):
@@ -348,13 +352,11 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
     return ""
 
 
-def _added_data(row: Service, released: ReleasedService, anonymous: Collection[str] = ()) -> str:
+def _added_data(
+    row: Service, released: ReleasedService, anonymous: Collection[str] = (), unwritten: Collection[str] = ()
+) -> list[str]:
     version = version_numbered(row, released.version)
-    return (
-        ""
-        if version is None
-        else abbreviate(abandoned_data(row, version.launch, version.sidekicks, anonymous), MAX_NAMED)
-    )
+    return [] if version is None else abandoned_data(row, version.launch, version.sidekicks, anonymous, unwritten)
 
 
 def _has_old_containers(row: Service, released: ReleasedService) -> bool:
@@ -367,10 +369,18 @@ def _may_have_written(view: StackView, row: Service, released: ReleasedService) 
     return _runs_on_data(view, row) or not _has_old_containers(row, released)
 
 
-def _unmounted_paths(view: StackView, row: Service, released: ReleasedService) -> str:
-    """Name the volumes that a service loses with `released`, if all are of relative paths; else empty."""
-    has_others = _added_data(without_relative_paths(row), released)
-    return _added_data(row, released) if _may_have_written(view, row, released) and not has_others else ""
+def _lost_data(
+    view: StackView, row: Service, released: ReleasedService, given_up: Collection[str], *, is_automatic: bool
+) -> list[str]:
+    """Return the data that a service loses with `released`, and that `given_up` does not name."""
+    is_plain_rollback = _has_old_containers(row, released) and not _added_data(row, released)
+    if is_plain_rollback or row.launch_number == released.version or not _may_have_written(view, row, released):
+        return []
+    own = volumes_in_use(view.state, row, view.containers[row.id])
+    # An automatic rollback may come before hosts have reported the first writes.
+    unwritten = () if is_automatic else unwritten_sources(view.state, row, own)
+    lost = _added_data(row, released, _anonymous_paths(view, row), unwritten)
+    return lost and lacking_consent(lost, given_up, aliases_in(view.state, row.environment_id))
 
 
 def _anonymous_paths(view: StackView, row: Service) -> list[str]:
@@ -384,11 +394,6 @@ def _left_paths(view: StackView, row: Service) -> list[str]:
 def _restore_version(view: StackView, row: Service, released: ReleasedService) -> list[c.ServiceCommand] | str:
     """Return the commands that give a service the launch configs of `released`, or why that is impossible."""
     version = version_numbered(row, released.version)
-    # `abandon_data` switches off the state's whole check, so the consent is limited to relative paths here.
-    anonymous = _anonymous_paths(view, row) if _added_data(row, released) else ()
-    lost = _added_data(without_relative_paths(row), released, anonymous)
-    if lost and _may_have_written(view, row, released):
-        return f"would start without its data in {lost}"
     if _has_old_containers(row, released):
         return [c.RollBackUpgrade(id=row.id)]
     if row.launch_number == released.version or is_completed_job(view, row) or _is_awaited_job(view, row):
@@ -401,17 +406,19 @@ def _restore_version(view: StackView, row: Service, released: ReleasedService) -
         secret = view.secrets.get(name)
         if name not in in_use and (secret is None or (secret.id, secret.version) != identity):
             return f"needs the secret {name}, which has been changed or removed"
-    return [_upgrade_to(row, version, released)]
+    return [_upgrade_to(view, row, version, released)]
 
 
-def _upgrade_to(row: Service, version: LaunchVersion, released: ReleasedService) -> c.UpgradeService:
+def _upgrade_to(view: StackView, row: Service, version: LaunchVersion, released: ReleasedService) -> c.UpgradeService:
     pace = row.pace or UsualPace()
     return c.UpgradeService(
         id=row.id,
         launch=version.launch,
         sidekicks=version.sidekicks,
         builds=version.builds,
-        abandon_data=bool(_added_data(row, released)),
+        abandon_data=tuple(
+            _added_data(row, released, _anonymous_paths(view, row))
+        ),  # `_lost_data` has had the consent.
         batch_size=pace.batch_size,
         interval_ms=pace.interval_ms,
         start_first=pace.start_first and can_start_first(row, launches_of(version.launch, version.sidekicks)),

@@ -223,11 +223,12 @@ def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool) -> PlanO
     return options
 
 
-def _restore_release(deployment: Deployment, *, yes: bool) -> bool:
+def _restore_release(deployment: Deployment, given_up: Sequence[str], *, yes: bool) -> bool:
     """Go back to the release that served last; return False if the stack rolls back service by service."""
     if not (row := deployment.stack.row) or not rolls_back_by_release(row):
         return False
-    deployment.report.info(describe_release(row, restore_release(deployment.stack.session, row, None, yes=yes)))
+    release = restore_release(deployment.stack.session, row, None, given_up, yes=yes)
+    deployment.report.info(describe_release(row, release))
     deployment.stack.refresh()
     deployment.wait_for_routes()
     return True
@@ -256,7 +257,7 @@ def _restore_release(deployment: Deployment, *, yes: bool) -> bool:
     "--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades, which rules out a rollback."
 )
 @click.option("--rollback", "-r", is_flag=True, help="Only go back to what served last.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask when data is affected, or a domain loses a restriction.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask. Giving data up needs --abandon-data all the same.")
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
 @click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
 @click.option(
@@ -290,7 +291,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     deployment = _load_deployment(
         session, services, warns=warns, deploys=deploys, where=where, releases=options.is_release, creates=creates
     )
-    if options.rollback and not (services or only_plan) and _restore_release(deployment, yes=yes):
+    if options.rollback and not (services or only_plan) and _restore_release(deployment, options.abandon_data, yes=yes):
         _finish(deployment, choose_services(deployment.project, ()), follows=not detach)
         return
     if options.is_release and not deployment.project.is_legacy:
@@ -301,12 +302,12 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         resolve_built_images(
             deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
         )
-    plan = deployment.plan(services, options)
+    plan = deployment.plan(services, options, asks=not (yes or only_plan))
+    given_up = tuple(dict.fromkeys((*options.abandon_data, *(name for each in plan for name in each.abandons_data))))
     check_required_sources(deployment.stack, plan)
-    abandons_data = options.abandon_data
-    adopted = find_adoptable(deployment, plan, abandons_data=abandons_data, yes=yes or only_plan) if adopts else []
-    if abandons_data or adopts:
-        deployment.stack.creation_query["ignoreCompose"] = "true"
+    adopted = find_adoptable(deployment, plan, given_up=given_up, yes=yes or only_plan) if adopts else []
+    if given_up or adopts:
+        deployment.stack.creation_query["ignoreCompose"] = "true" if adopts else ",".join(given_up)
     if only_plan:
         for each in adopted:
             session.note(f"would stop {each.title}")
@@ -316,9 +317,9 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
         return
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
     deployment.confirm_opened_domains(plan, yes=yes)
-    deployment.confirm_left_data(plan, yes=yes)
+    deployment.confirm_left_data(plan, given_up, yes=yes)
     if pull and (outdated := deployment.pull(names, cached=False)):
-        plan = deployment.plan(services, replace(options, new_builds=outdated))
+        plan = deployment.plan(services, replace(options, new_builds=outdated, abandon_data=given_up))
     apply = deployment.release if options.is_release else deployment.up
     apply(plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None)
     drop_unused_copies(deployment.project, deployment.stack, deployment.report)

@@ -8,7 +8,7 @@ import click
 from node.cli.balancer_reloads import wait_for_stack_routes
 from node.cli.commands.upgrades import run_upgrade_step
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, yes_option
+from node.cli.confirming import abandon_option, confirm, yes_option
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
 from node.cli.options import connection_options, list_options, wait_options
@@ -67,11 +67,14 @@ def releases(session: ApiSession, stack: str, number: int | None) -> None:
 @click.command("rollback", cls=CliCommand, examples=("node stack rollback shop", "node stack rollback shop --to 3"))
 @click.argument("names", metavar="STACK...", nargs=-1, required=True, shell_complete=complete_names("stack"))
 @click.option("--to", "number", type=click.IntRange(min=1), metavar="N", help="A number from `node stack releases`.")
+@abandon_option
 @yes_option()
 @wait_options(WAIT_TIMEOUT)
 @connection_options()
 @pass_session
-def rollback(session: ApiSession, names: Sequence[str], number: int | None, yes: bool) -> None:
+def rollback(
+    session: ApiSession, names: Sequence[str], number: int | None, abandon_data: Sequence[str], yes: bool
+) -> None:
     """Take stacks back to what served before their last release or upgrade.
 
     Images, settings, config files and secrets go back; data and scale do not, and completed jobs do not run again.
@@ -80,10 +83,12 @@ def rollback(session: ApiSession, names: Sequence[str], number: int | None, yes:
     """
     if number is not None and len(names) > 1:
         raise click.UsageError("--to takes one stack: each has its own releases")
-    roll_back_stacks(session, names, number, yes=yes)
+    roll_back_stacks(session, names, number, abandon_data, yes=yes)
 
 
-def roll_back_stacks(session: ApiSession, names: Sequence[str], number: int | None, *, yes: bool) -> None:
+def roll_back_stacks(
+    session: ApiSession, names: Sequence[str], number: int | None, given_up: Sequence[str] = (), *, yes: bool
+) -> None:
     """Restore a release of each named stack, or roll back its unconfirmed upgrade."""
     found = session.find_all("stack", names)
     confirm(session, "changes the upgrade of", "stack", found, names, yes=yes, only_short=True)
@@ -91,6 +96,6 @@ def roll_back_stacks(session: ApiSession, names: Sequence[str], number: int | No
         if number is None and not rolls_back_by_release(each.row):
             run_upgrade_step(session, "stack", "rollback", [each.id], yes=yes)
         else:
-            release = restore_release(session, each.row, number, yes=yes)
+            release = restore_release(session, each.row, number, given_up, yes=yes)
             wait_for_stack_routes(session, each.id)
             session.printer.one({**release, "id": each.id}, describe_release(each.row, release))

@@ -15,7 +15,7 @@ from node.cli.commands.launch_history import history, pick_version, versions_of
 from node.cli.commands.pulls import DONE, has_other_build, wait_for_pull
 from node.cli.completing import complete_names
 from node.cli.confirming import abandon_option, confirm, warn_of_anonymous_volumes, yes_option
-from node.cli.errors import CliError
+from node.cli.errors import CliError, abandon_flags
 from node.cli.inputs import launch_config, launch_options
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
@@ -156,7 +156,7 @@ def upgrade(
     finish: bool,
     rollback_after: float | None,
     monitor: float | None,
-    abandon_data: bool,
+    abandon_data: Sequence[str],
     **launch: Any,
 ) -> None:
     """Replace a service's containers by new ones, batch by batch.
@@ -269,7 +269,7 @@ def replace(
     new: str,
     scale: int | None,
     update_links: bool,
-    abandon_data: bool,
+    abandon_data: Sequence[str],
     cleanup: bool,
     batch_size: int,
     interval: float,
@@ -282,8 +282,8 @@ def replace(
         raise click.UsageError("--cleanup has to wait until NEW has taken over: leave out --no-wait")
     found, successor = session.find("service", old), session.find("service", new)
     warn_of_anonymous_volumes(session, [found.row])
-    if found.row.get("anonymousVolumes") and not abandon_data:
-        try_ = f"`node service upgrade {found.names[0]}` hands the data on; or add --abandon-data"
+    if lost := [path for path in found.row.get("anonymousVolumes") or () if path not in abandon_data]:
+        try_ = f"`node service upgrade {found.names[0]}` hands the data on; or add {abandon_flags(lost)}"
         raise CliError(f"{successor.names[0]} would start without the data of {found.names[0]}", None, try_)
     strategy = {
         "toServiceId": successor.id,
@@ -460,7 +460,7 @@ def rollback(
     number: int | None,
     batch_size: int | None,
     interval: float | None,
-    abandon_data: bool,
+    abandon_data: Sequence[str],
     yes: bool,
 ) -> None:
     """Roll upgrades back: the old containers run again.

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from node.cli.compose.deployment import Deployment
 from node.cli.crashes import fails_to_start
-from node.cli.errors import CliError
+from node.cli.errors import CliError, abandon_flags
 from node.cli.names import UNREACHABLE_STATES
 from node.cli.output import clean
 from node.cli.session import ApiSession
@@ -63,18 +63,20 @@ class Adoptable:
 class _Loss(NamedTuple):
     """Data that an adoption would leave behind, and advice on how to keep it."""
 
+    name: str
+    """The container, or the host that is down: consent must name it."""
     data: str
     advice: str
 
 
 def find_adoptable(
-    deployment: Deployment, plan: Sequence[PlanEntry], *, abandons_data: bool, yes: bool
+    deployment: Deployment, plan: Sequence[PlanEntry], *, given_up: Collection[str], yes: bool
 ) -> list[Adoptable]:
     """Return Docker Compose's containers for the services in `plan`, newest first. Changes nothing.
 
     Raises CliError if there are none, if they are on several hosts, if the plan leaves a service outdated, or if a
-    service would not work as its container did. Leaving data behind needs `abandons_data`. Leaving containers of the
-    project running needs `yes`, or the user's consent.
+    service would not work as its container did. Leaving data behind needs its name in `given_up`. Leaving
+    containers of the project running needs `yes`, or the user's consent.
     """
     project, session = deployment.project, deployment.stack.session
     if outdated := [each.name for each in plan if each.warning]:
@@ -103,7 +105,7 @@ def find_adoptable(
     places = {f"{compose_label(each.row, 'project')} on {each.host['name']}" for each in found}
     if len(places) > 1:
         raise CliError("several projects match", clean(", ".join(sorted(places))), "choose a host with --on HOST")
-    _check_losses(deployment, losses, abandons_data=abandons_data)
+    _check_losses(deployment, losses, given_up)
     _check_no_other_writer(session, found)
     _check_no_undeclared_job(deployment, found)
     _confirm_split(deployment, staying, yes=yes)
@@ -115,7 +117,7 @@ def _data_on_down_host(host: Json) -> Iterator[_Loss]:
     if (host.get("labels") or {}).get(DATA_SEARCH_LABEL) != "optional":
         label = f"node host label {host['name']} {DATA_SEARCH_LABEL}=optional"
         advice = f"try again when it is back; if it has none of this project, run `{label}`, and undo that later"
-        yield _Loss(f"any containers on {host['name']}, which is down", advice)
+        yield _Loss(host["name"], f"any containers on {host['name']}, which is down", advice)
 
 
 def _data_without_successor(host: Json, row: Json, name: str, planned: Collection[str]) -> Iterator[_Loss]:
@@ -130,20 +132,21 @@ def _data_without_successor(host: Json, row: Json, name: str, planned: Collectio
                 f"the files have no service {_service_of(row)}: if you have renamed it, undo that; or remove that"
                 " container, which keeps its named volumes and folders usable, but not its anonymous volumes"
             )
-        yield _Loss(f"{paths} of {name_of(row)} on {host['name']}", advice)
+        yield _Loss(name_of(row), f"{paths} of {name_of(row)} on {host['name']}", advice)
 
 
 def _service_of(row: Json) -> str:
     return compose_label(row, "service")
 
 
-def _check_losses(deployment: Deployment, losses: Sequence[_Loss], *, abandons_data: bool) -> None:
-    """Name all data that would be left behind, since the consent covers all of it; raise CliError without consent."""
-    for data, advice in losses:
-        deployment.report.warn(clean(f"leaving behind {data}" if abandons_data else f"to keep {data}: {advice}"))
-    if losses and not abandons_data:
-        what = f"the stack would start without the data in {'; '.join(each.data for each in losses)}"
-        raise CliError(clean(what), try_="follow the advice above; to go on without all of it, add --abandon-data")
+def _check_losses(deployment: Deployment, losses: Sequence[_Loss], given_up: Collection[str]) -> None:
+    """Name all data that would be left behind; raise CliError unless all of it is `given_up`."""
+    for name, data, advice in losses:
+        deployment.report.warn(clean(f"leaving behind {data}" if name in given_up else f"to keep {data}: {advice}"))
+    if lost := [each for each in losses if each.name not in given_up]:
+        what = f"the stack would start without the data in {'; '.join(each.data for each in lost)}"
+        flags = abandon_flags(each.name for each in lost)
+        raise CliError(clean(what), try_=f"follow the advice above; to go on without that data, add {flags}")
 
 
 def _check_no_undeclared_job(deployment: Deployment, containers: Sequence[Adoptable]) -> None:
@@ -222,7 +225,7 @@ def _find_containers(deployment: Deployment, hosts: Sequence[Json]) -> Iterator[
 
 def _data_left_behind(container: Adoptable) -> Iterator[_Loss]:
     """Yield each writable mount whose data the container's successor would not get."""
-    config, host = container.successor, container.host["name"]
+    config, host, name = container.successor, container.host["name"], name_of(container.row)
     launches = launches_of(config.launch, config.sidekicks)
     mounts = (text for launch in launches for text in launch.data_volumes)
     delivered = {each.target for launch in launches for each in launch.secrets}
@@ -237,15 +240,17 @@ def _data_left_behind(container: Adoptable) -> Iterator[_Loss]:
                     f"stop the container, copy the volume {mount['Name']} into a named one, mount that in the files,"
                     " and run `docker compose up -d`"
                 )
-            yield _Loss(data, advice)
+            yield _Loss(name, data, advice)
         elif mount["Type"] == "bind" and any(path == target for _, target in ours):
             is_pinned_there = host_of(config) == host.lower()
             if not (is_pinned_there and (mount["Source"], path) in ours):
                 volume = _project_volumes(config).get(path)
                 first = f" (if the stack has the volume {volume}, `node compose down` and remove that first)"
-                yield _Loss(data, f"run this with --here in the project's folder on {host}{first if volume else ''}")
+                yield _Loss(
+                    name, data, f"run this with --here in the project's folder on {host}{first if volume else ''}"
+                )
         elif mount["Type"] == "bind" and path not in delivered and not is_system_path(mount["Source"]):
-            yield _Loss(data, f"mount {mount['Source']} there again")
+            yield _Loss(name, data, f"mount {mount['Source']} there again")
 
 
 def take_over(deployment: Deployment, containers: Sequence[Adoptable]) -> None:

@@ -4,6 +4,7 @@ The project is what the compose files describe. The stack is the group of servic
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -26,13 +27,13 @@ from node.cli.compose.stack import (
 )
 from node.cli.confirming import warn_of_anonymous_volumes
 from node.cli.crashes import is_completed
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError, Interrupted, NotConverged, abandon_flags
 from node.cli.names import REMOVED_STATES, is_sidekick
 from node.cli.output import clean, message_of
 from node.cli.releasing import describe_release, follow_release, run_release
 from node.cli.waiting import is_global, is_rolled_back
 from node.compose.document import suggest
-from node.compose.plan import STOPPED, PlanEntry, PlanError, PlanOptions, needed_by, plan_project
+from node.compose.plan import STOPPED, DataLossError, PlanEntry, PlanError, PlanOptions, needed_by, plan_project
 from node.compose.project import ComposeService, Project
 from node.model.local_images import is_local
 from node.state.jobs import runs_once
@@ -73,10 +74,11 @@ class Deployment:
     _done: int = 0
     _has_pulled: bool = False
 
-    def plan(self, texts: Sequence[str], options: PlanOptions) -> list[PlanEntry]:
+    def plan(self, texts: Sequence[str], options: PlanOptions, *, asks: bool = False) -> list[PlanEntry]:
         """Return the changes that would make the stack match the project, without applying them.
 
         `texts` are the service names that the user typed; empty means all. Raises CliError if a change is impossible.
+        With `asks`, a user at a terminal may give up data that `options` does not name.
         """
         options = replace(options, services=choose_services(self.project, texts))
         for name in () if options.no_deps or options.command == "start" else options.services:
@@ -84,11 +86,24 @@ class Deployment:
             if self.stack.find(name) is not None:
                 self.report.debug(f"Found service {name}")
         try:
-            plan = plan_project(self.project, self.stack.running(self.project, options), options)
+            plan = self._plan_with_consent(options, asks=asks)
         except PlanError as error:
             raise self.stack.explain(error) from None
         _note_drift(plan, self.stack.releases() if options.is_release else ())
         return plan
+
+    def _plan_with_consent(self, options: PlanOptions, *, asks: bool) -> list[PlanEntry]:
+        running = self.stack.running(self.project, options)
+        with suppress(DataLossError):
+            return plan_project(self.project, running, options)
+        running = self.stack.with_unwritten(running)
+        try:
+            return plan_project(self.project, running, options)
+        except DataLossError as error:
+            self.stack.session.confirm_loss(self.stack.explain(error), error.names, yes=not asks)
+            return plan_project(
+                self.project, running, replace(options, abandon_data=(*options.abandon_data, *error.names))
+            )
 
     def up(
         self,
@@ -136,18 +151,14 @@ class Deployment:
         if self.stack.row:
             wait_for_stack_routes(self.stack.session, self.stack.row["id"])
 
-    def confirm_left_data(self, plan: Sequence[PlanEntry], *, yes: bool) -> None:
-        """Ask before `plan` gives up data: in paths that get `:ro`, or in orphans' anonymous volumes.
-
-        Raises CliError without consent.
-        """
-        if volumes := ", ".join(dict.fromkeys(each.made_read_only for each in plan if each.made_read_only)):
-            question = f"With `:ro`, containers see the project's files, and nothing that they wrote to {volumes}."
-            self.stack.session.confirm(clean(f"{question} Go on?"), yes=yes)
+    def confirm_left_data(self, plan: Sequence[PlanEntry], given_up: Collection[str], *, yes: bool) -> None:
+        """Ask before `plan` removes orphans with data in anonymous volumes. Raises CliError without consent."""
         rows = self.stack.rows([each.name for each in plan if "remove" in each.steps])
-        if any(row.get("anonymousVolumes") for row in rows):
-            warn_of_anonymous_volumes(self.stack.session, rows)
-            self.stack.session.confirm("Remove the orphans, and leave that data behind?", yes=yes)
+        warn_of_anonymous_volumes(self.stack.session, rows)
+        if lost := [path for row in rows for path in row.get("anonymousVolumes") or () if path not in given_up]:
+            try_ = f"keep them, by leaving out --remove-orphans; to go on without it, add {abandon_flags(lost)}"
+            refusal = CliError("removing the orphans would leave that data behind", try_=try_)
+            self.stack.session.confirm_loss(refusal, lost, yes=yes)
 
     def _warn(self, plan: Sequence[PlanEntry]) -> None:
         for each in plan:

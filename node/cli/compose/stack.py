@@ -7,6 +7,7 @@ launch config holds the settings of a container. Sidekicks are extra containers 
 import base64
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -15,14 +16,25 @@ import msgspec
 from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
 from node.cli.compose.routing import networks_body, routing_body, routing_fields, rules_body, strip_type_and_nulls
-from node.cli.errors import CliError
+from node.cli.errors import CliError, abandon_flags
 from node.cli.inputs import read_restart
 from node.cli.names import REMOVAL_STATES
+from node.cli.output import clean
 from node.cli.releasing import list_releases
 from node.cli.session import ApiSession
-from node.compose.plan import STOPPED, PlanError, PlanOptions, RunningService, RunningStack, secrets_of, web_ports
+from node.compose.plan import (
+    STOPPED,
+    DataLossError,
+    PlanError,
+    PlanOptions,
+    RunningService,
+    RunningStack,
+    secrets_of,
+    web_ports,
+)
 from node.compose.project import ComposeService, Project, named_volumes, with_names
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
+from node.state.resources.volumes import sources_of
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import DomainSource
 from node.state.units import launches_of
@@ -126,6 +138,17 @@ class RemoteStack:
         """Return the named volumes of the services."""
         return named_volumes(self.configs())
 
+    def with_unwritten(self, running: RunningStack) -> RunningStack:
+        """Return `running` with the volumes and folders to which no container has written. Listing those is slow."""
+        written = {row["name"] for row in self.session.list("volume", removed_null="") if row["isWritten"]}
+        services = {}
+        for name, each in running.services.items():
+            launches = launches_of(each.service.config.launch, each.service.config.sidekicks)
+            services[name] = each._replace(
+                unwritten={one for launch in launches for one in sources_of(launch)} - written
+            )
+        return replace(running, services=services)
+
     def explain(self, error: PlanError) -> CliError:
         """Convert a PlanError into a CliError with advice."""
         name = error.name
@@ -153,9 +176,8 @@ class RemoteStack:
                 what = f"Service {name} must be state=active or inactive to upgrade, currently: state={row['state']}"
                 return CliError(what, try_=busy_service_advice(row))
             case "data":
-                why = f"the files no longer give it {error.why}"
-                try_ = "see `diff`, and check the folder, variables and -f of this command; --abandon-data goes on"
-                try_ += ", and with --plan it first shows what is left behind, also by --adopt"
+                assert isinstance(error, DataLossError)
+                why, try_ = clean(f"the files no longer give it {error.why}"), _advice_on_loss(error)
                 return CliError(f"service {name} would start without its data", why, try_)
             case "hyphens" | "port":
                 return CliError(_IMPOSSIBLE[error.reason].format(name), error.why, error.advice)
@@ -299,6 +321,13 @@ class RemoteStack:
     def rows(self, names: Sequence[str]) -> list[Json]:
         """Return the API rows of the named services that exist."""
         return [row for name in names if (row := self.find(name)) is not None]
+
+
+def _advice_on_loss(error: DataLossError) -> str:
+    ways = ["keep the mount: see `diff`, and check the folder, variables and -f of this command"]
+    if commands := " and ".join(f"`node volume rename {old} {new}`" for old, new in error.renames.items()):
+        ways.append(clean(f"if you have only renamed or moved it, run {commands}, and the data follows"))
+    return "; ".join((*ways, f"to go on without that data, which stays on its host, add {abandon_flags(error.names)}"))
 
 
 def has_containers(row: Json) -> bool:

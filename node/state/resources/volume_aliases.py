@@ -4,9 +4,15 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from node.model import RefusedError, Stack, Volume
+from node.model import RefusedError, Stack, State, Volume
 from node.model.casing import lowercase
 from node.state.txn import Txn
+
+
+def aliases_in(tables: Txn | State, environment_id: int) -> dict[str, str]:
+    """Return the aliases of an environment's renamed volumes, by Docker's name."""
+    rows = tables.table(Volume).values()
+    return {row.name: row.alias for row in rows if row.alias and row.environment_id == environment_id}
 
 
 def set_aliases(txn: Txn, environment_id: int, aliases: Mapping[str, str]) -> None:

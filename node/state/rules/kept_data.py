@@ -3,11 +3,11 @@
 Docker does not catch this mistake: it creates an empty volume or folder for any name that it does not know.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from node.model import LaunchConfig, Service, ServiceConfig, Sidekick, State, Volume
+from node.model import Container, LaunchConfig, Service, ServiceConfig, Sidekick, State, Volume
 from node.model.casing import lowercase
 from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume
@@ -49,6 +49,18 @@ def abandoned_data(
     return [name[:MAX_NAME] for name in dict.fromkeys(found)]
 
 
+def data_name(lost: str, aliases: Mapping[str, str]) -> str:
+    """Return the name by which users give up an entry of `abandoned_data`. `aliases` are by Docker's name."""
+    name = lost.removeprefix("VOLUME ").partition(":")[0]
+    return aliases.get(name, name)
+
+
+def lacking_consent(lost: Iterable[str], given: Collection[str], aliases: Mapping[str, str]) -> list[str]:
+    """Return the entries of `abandoned_data` that the user has not named in `given`."""
+    named = {name[:MAX_NAME] for name in given}
+    return [each for each in lost if named.isdisjoint((each, data_name(each, {}), data_name(each, aliases)))]
+
+
 def _lost_mounts(before: LaunchConfig, after: LaunchConfig, unwritten: Collection[str]) -> Iterator[str]:
     mounted = {(name, path) for name, path, _ in mounts_with_targets(after.data_volumes)}
     for name, path, writes in mounts_with_targets(before.data_volumes):
@@ -59,33 +71,25 @@ def _lost_mounts(before: LaunchConfig, after: LaunchConfig, unwritten: Collectio
         yield was.on_host
 
 
-def unwritten_sources(state: State, service: Service, volumes: Iterable[Volume]) -> set[str]:
-    """Return the names to which no container of a service has written. `volumes` are its own, and its containers'.
+def may_be_written(state: State, row: Volume) -> bool:
+    """Whether a container may have written to a volume. A host that is down may have since its last report."""
+    return row.content != "none" or bool(row.host_id and not state.hosts[row.host_id].up)
 
-    A host that is down may have written since it last said that a volume is empty.
-    """
-    written = {
-        row.name for row in volumes if row.content != "none" or (row.host_id and not state.hosts[row.host_id].up)
-    }
+
+def unwritten_sources(state: State, service: Service, volumes: Iterable[Volume]) -> set[str]:
+    """Return the names to which no container of a service has written. `volumes` are its own, and its containers'."""
+    written = {row.name for row in volumes if may_be_written(state, row)}
     needs = VolumeUnit.of(state, service).needs
     # Hosts do not look into shared storage.
     return {need.name for need in needs if need.is_on_host or not service.create_index} - written
 
 
+def volumes_in_use(state: State, service: Service, containers: Iterable[Container]) -> list[Volume]:
+    """Return the volumes of a service and of its `containers`, for callers that have no index of them."""
+    held = {each for row in containers for each in row.volume_ids}
+    return [row for row in state.volumes.values() if row.id in held or service.id in row.service_ids]
+
+
 def _keepers(launch: LaunchConfig, unit: dict[str, LaunchConfig]) -> list[str]:
     """Return the providers of a container's `volumes_from` that pass their anonymous volumes on."""
     return [name for name in provider_names(launch, unit) if not may_lose_data(unit[name])]
-
-
-def without_relative_paths[ServiceT: ServiceConfig](
-    service: ServiceT, targets: Collection[str] | None = None
-) -> ServiceT:
-    """Return a service without the volumes of its project's relative paths, or only without those at `targets`."""
-
-    def strip(launch: LaunchConfig) -> LaunchConfig:
-        mounts = (each for each in launch.secrets if targets is None or each.target in targets)
-        relative = {launch.volume_at(each.target) for each in mounts if each.is_from_project}
-        return replace(launch, data_volumes=tuple(each for each in launch.data_volumes if each not in relative))
-
-    sidekicks = tuple(replace(each, launch=strip(each.launch)) for each in service.sidekicks)
-    return replace(service, launch=strip(service.launch), sidekicks=sidekicks)

@@ -134,7 +134,8 @@ def prefix_refusals(service: str) -> Iterator[None]:
         yield
     except RefusedError as error:
         refused = error.refused
-        raise RefusedError(refused.code, f"service {service[:MAX_LABEL]}: {refused.message}", refused.field) from None
+        message = f"service {service[:MAX_LABEL]}: {refused.message}"
+        raise RefusedError(refused.code, message, refused.field, refused.missing) from None
 
 
 def _wanted_link(txn: Txn, stack: Stack, alias: str, target: str, ports: tuple[str, ...]) -> WantedLink:

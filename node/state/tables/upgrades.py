@@ -5,7 +5,7 @@ or rolled back. An upgrade may supersede an unfinished one, and inherits its rol
 replaced all containers and serves: a rollback leads to what served last.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -53,12 +53,13 @@ from node.state.launch_history import version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
 from node.state.resources.slot_volumes import anonymous_paths
+from node.state.resources.volume_aliases import aliases_in
 from node.state.resources.volume_users import release_unused
 from node.state.resources.volumes import shared_folders
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
-from node.state.rules.kept_data import MAX_NAMED, abandoned_data, unwritten_sources
+from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent, unwritten_sources
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_successor, check_writers, may_overlap
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
@@ -135,7 +136,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     upgraded = msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks)
     stack = txn.table(Stack)[row.stack_id].name
     check_writers(upgraded, shared_folders(txn.settings), stack=stack, field="launchConfig")
-    _keep_data(txn, row, upgraded, is_confirmed=command.abandon_data)
+    _keep_data(txn, row, upgraded, command.abandon_data)
     if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if may_upgrade(row) else None
@@ -239,17 +240,18 @@ def _refuse_no_image(*launches: LaunchConfig) -> None:
         raise RefusedError("InvalidAction", message)
 
 
-def _keep_data(txn: Txn, before: Service, after: Service, *, is_confirmed: bool) -> None:
-    """Release the volumes that an upgrade leaves behind; refuse it, naming their data, unless `is_confirmed`."""
+def _keep_data(txn: Txn, before: Service, after: Service, given_up: Collection[str]) -> None:
+    """Release the volumes that an upgrade leaves behind; refuse it unless `given_up` names all their data."""
     rows = txn.allocations.by_service.get(before.id, {}).values()
     held = (txn.table(Volume).get(each) for row in rows for each in row.volume_ids)
     own = [*txn.volumes.of_service(before.id), *filter(None, held)]
     anonymous = sorted({*anonymous_paths(rows), *(row.path for row in own if row.kind == "anonymous")})
     lost = abandoned_data(before, after.launch, after.sidekicks, anonymous, unwritten_sources(txn.view(), before, own))
-    if lost and not is_confirmed:
+    aliases = aliases_in(txn, before.environment_id) if lost else {}
+    if lost := lacking_consent(lost, given_up, aliases):
         names = abbreviate(lost, MAX_NAMED)
-        message = f"{before.name} would start without its data in {names}: keep that mount, or confirm this"
-        raise RefusedError("InvalidOption", message, "abandonData")
+        message = f"{before.name} would start without its data in {names}: keep that mount, or give that up"
+        raise RefusedError("InvalidOption", message, "abandonData", (data_name(each, aliases) for each in lost))
     release_unused(txn, after)
 
 
@@ -497,11 +499,11 @@ def continue_upgrade(txn: Txn, command: ContinueUpgrade) -> Done:
 
 
 class DataLosses:
-    """The unconfirmed data losses of a command's upgrades. One confirmation covers all, so one refusal names all."""
+    """The unconfirmed data losses of a command's upgrades. One refusal names all, so that users ask once."""
 
     def __init__(self, txn: Txn) -> None:
         self._txn = txn
-        self._messages = list[str]()
+        self._messages, self._names = list[str](), list[str]()
 
     @contextmanager
     def collecting(self) -> Iterator[None]:
@@ -511,6 +513,7 @@ class DataLosses:
         except RefusedError as error:
             if error.refused.field == "abandonData":
                 self._messages.append(error.refused.message)
+                self._names += error.missing
             elif self._messages:
                 self._messages.append(f"correct this before you confirm: {error.refused.message}")
             else:
@@ -521,7 +524,8 @@ class DataLosses:
         if self._messages:
             more = len(self._messages) - MAX_NAMED_LOSSES
             rest = f"; and {more} more: upgrade fewer services at once to see them" if more > 0 else ""
-            raise RefusedError("InvalidOption", "; ".join(self._messages[:MAX_NAMED_LOSSES]) + rest, "abandonData")
+            message = "; ".join(self._messages[:MAX_NAMED_LOSSES]) + rest
+            raise RefusedError("InvalidOption", message, "abandonData", self._names)
 
 
 @handles(UpgradeStack)

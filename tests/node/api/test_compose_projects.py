@@ -19,6 +19,7 @@ ANONYMOUS = ComposeContainer(
 FILE = "services: {my_db: {image: store}}"
 STACK = {"name": "my-shop", "dockerCompose": FILE}
 SERVICE = {"name": "my-db", "environmentId": "1e1", "launchConfig": {"imageUuid": "docker:db", "labels": {HASH: "1"}}}
+BY_HAND = SERVICE | {"name": "other", "launchConfig": {"imageUuid": "docker:db"}}
 
 
 def site_with(container: ComposeContainer, stack: str = "other") -> Site:
@@ -43,13 +44,14 @@ async def test_each_way_to_deploy_the_project_is_refused_until_the_caller_insist
     site = site_with(ANONYMOUS, stack)
     refused = await site.client.post(f"{PROJECT}/{path}", body)
     assert (refused.status, "my_shop-my_db-1 on h3, with data in /var/lib/db" in str(refused.body)) == (409, True)
-    assert (await site.client.post(f"{PROJECT}/{path}ignoreCompose=true", body)).status < 300
+    [name] = (await site.client.post(f"{PROJECT}/{path}ignoreCompose=other", body)).body["missing"]
+    assert (await site.client.post(f"{PROJECT}/{path}ignoreCompose=other,{name}", body)).status < 300
 
 
 @pytest.mark.parametrize("change", [{"project": "blog"}, {"data": {}}])
 async def test_other_projects_and_containers_without_data_refuse_nothing(change: dict[str, Any]) -> None:
     site = site_with(replace(ANONYMOUS, **change), "my-shop")
-    await site.create(dataVolumes=[])
+    assert (await site.client.post(f"{PROJECT}/services", BY_HAND)).status == 201
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 201
 
 
@@ -80,7 +82,7 @@ async def test_caller_without_privileges_is_refused_and_learns_no_host_or_path(r
 @pytest.mark.parametrize("is_running", [False, True])
 async def test_container_refuses_a_service_of_another_name(is_running: bool) -> None:
     site = site_with(replace(ANONYMOUS, service="renamed", is_running=is_running), "my-shop")
-    await site.create(dataVolumes=[])
+    assert (await site.client.post(f"{PROJECT}/services", BY_HAND)).status == 201
     assert (await site.client.post(f"{PROJECT}/services", SERVICE)).status == 409
 
 
@@ -107,7 +109,7 @@ async def test_refusal_names_all_data_that_insisting_would_abandon() -> None:
 async def test_consent_for_the_data_that_was_found_does_not_cover_a_silent_host() -> None:
     site = site_with(ANONYMOUS)
     del site.engines[node_id(2)]
-    body = STACK | {"dockerCompose": FILE.replace("store", "store, volumes: [/db]")}
+    body = STACK | {"dockerCompose": FILE.replace("store", "postgres")}
     refused = await site.client.post(f"{PROJECT}/environments?ignoreCompose=true", body)
     assert (refused.status, "no answer from h2" in str(refused.body)) == (409, True)
 

@@ -72,9 +72,11 @@ class Site:
             made[f"container {name}"] = (await root.get(f"/v1/containers/1i{row}")).body
         for name in ("main", "was", "mine"):
             apply(c.SetServiceState(id=self.number(name), state="active"))
-        apply(c.UpgradeService(id=self.number("was"), launch=launch(), abandon_data=True))
+        apply(c.UpgradeService(id=self.number("was"), launch=launch(), abandon_data=("earlier",)))
         alone = {**PLAIN, "name": "alone", "dataVolumes": ["/opt:/opt", "alone:/alone"]}
         made["alone"] = await root.make(f"{INSIDE}/containers", alone)
+        for search in searches(self.world.replica.state):
+            apply(search)
         run(self.world, self.number("alone"))
         self.start = self.world.replica.state
         return self

@@ -203,11 +203,11 @@ def test_upgrade_that_leaves_data_behind_changes_nothing_until_a_person_agrees(
     refused = compose("up -d --upgrade")
     assert (refused.code, "/srv/pg" in refused.err, "--abandon-data" in refused.err) == (1, True, True)
     assert states(served) == {"web": "active", "db": "active"}
-    assert "WARN db: its data in /srv/pg is left behind" in lines(compose("up -d --upgrade -c --abandon-data"))
+    assert "WARN db: its data in /srv/pg is left behind" in lines(compose("up -d --upgrade -c --abandon-data /srv/pg"))
     for words in (("upgrade", "db", "--volume", "db:/pg"), ("rollback", "db", "--to", "1", "--yes")):
         refused = typed("service", *words, "--no-wait")
-        assert (refused.code, "/srv/gp" in refused.err, "--abandon-data" in refused.err) == (1, True, True)
-    assert typed("service", *words, "--no-wait", "--abandon-data").code == 0
+        assert (refused.code, "/srv/gp" in refused.err, "--abandon-data /srv/gp" in refused.err) == (1, True, True)
+    assert typed("service", *words, "--no-wait", "--abandon-data", "/srv/gp").code == 0
 
 
 def test_mended_file_goes_forward_after_a_failed_upgrade_and_back_to_the_last_good_version(

@@ -21,7 +21,7 @@ from node.state.tables.releases import MAX_RELEASES
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.sealed import give_key
 from tests.fakes.states import seen_as_wanted
-from tests.node.cli.conftest import Typed
+from tests.node.cli.conftest import Result, Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, services, write
 
@@ -54,6 +54,11 @@ def enter_other_checkout() -> str:
     for each in Path().rglob("*"):
         each.chmod(each.stat().st_mode | 0o020)
     return os.getcwd()
+
+
+def advised_flags(refused: Result) -> str:
+    assert refused.code == 1
+    return " ".join(re.findall(r"--abandon-data [^\s,]+", refused.err))
 
 
 def launch(served: Served, name: str = "web") -> LaunchConfig:
@@ -219,8 +224,7 @@ def test_data_travels_once_and_becomes_a_copy_only_if_it_is_given_up(compose: Co
     put({"a/b": "2"})
     assert compose("diff").code == 0
     project("./a:/config:ro")
-    assert "would start without its data" in compose("up -d -u").err
-    lines(compose("up -d -u --abandon-data"))
+    lines(compose(f"up -d -u {advised_flags(compose('up -d -u'))}"))
     assert shape(served) == "folder"
 
 
@@ -341,7 +345,7 @@ def test_rollback_unmounts_a_relative_path_only_with_consent(compose: Compose, s
         lines(compose("up -d"))
     refused = compose("up -d --rollback")
     assert (refused.code, "without what it has written to shop_conf." in refused.err) == (1, True)
-    lines(compose("up -d --rollback -y"))
+    lines(compose(f"up -d --rollback {advised_flags(compose('up -d --rollback -y'))}"))
     assert shape(served) == "volume project-folder"
 
 
@@ -357,10 +361,11 @@ def test_consent_to_a_read_only_copy_gives_up_no_other_data(compose: Compose, se
     project("./a.conf:/a.conf", "./pg:/pg")
     lines(compose("up -d"))
     project("./a.conf:/a.conf:ro", "./typo:/pg")
-    assert "would start without its data" in compose("up -d -y").err
+    flag = f"--abandon-data {launch(served).named_volumes[0]}"
+    assert advised_flags(compose(f"up -d -y {flag}")).startswith("--abandon-data shop_pg.")
     project("./a.conf:/a.conf:ro", "./pg:/pg")
-    assert "nothing that they wrote to shop_a.conf." in compose("up -d").err
-    lines(compose("up -d -y"))
+    assert advised_flags(compose("up -d -y")) == flag
+    lines(compose(f"up -d {flag}"))
     assert shape(served) == "volume file project-folder"
 
 

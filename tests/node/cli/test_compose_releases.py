@@ -153,9 +153,9 @@ def test_orphan_with_data_in_an_anonymous_volume_is_removed_only_with_consent(co
     node = served.replica.state.hosts[row.host_id or 0].node
     served.do(served.replica.apply, ReportContainers(node=node, observations=(report,)))
     write("services: {renamed: {image: a}}")
-    refused = compose("up -d --remove-orphans")
+    refused = compose("up -d --remove-orphans -y")
     assert (refused.code, "web has data in /pg" in refused.err, states(served)) == (1, True, {"web": "active"})
-    assert "Removing service web" in compose("up -d --remove-orphans -y").err
+    assert "Removing service web" in compose("up -d --remove-orphans --abandon-data /pg").err
 
 
 def test_up_warns_of_orphans_and_down_prints_as_docker_compose(compose: Compose) -> None:

@@ -2,12 +2,21 @@
 
 from pathlib import Path
 
+from types import SimpleNamespace
+
 import pytest
+from msgspec.structs import replace
 
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, running, services, write
-from tests.node.cli.test_compose_folder import hosts_write_secrets as hosts_write_secrets, launch, project, put
+from tests.node.cli.test_compose_folder import (
+    advised_flags,
+    hosts_write_secrets as hosts_write_secrets,
+    launch,
+    project,
+    put,
+)
 
 
 def django(image: str, *names: str, mount: str = "media") -> None:
@@ -47,3 +56,37 @@ def test_export_keeps_what_is_shared(compose: Compose, typed: Typed, served: Ser
     lines(compose("rm -f"))
     lines(compose("-p shop -f exported/docker-compose.yml create"))
     assert services(served)["web"].shared_volumes == ("/srv/m",)
+
+
+def report_unwritten(served: Served) -> None:
+    state = served.replica.state
+    volumes = {key: replace(row, content="none") for key, row in state.volumes.items()}
+    served.do(served.replica.restore, replace(state, volumes=volumes))
+
+
+@pytest.mark.parametrize("mounts", [[], ["./src:/src:ro"]])
+def test_nobody_is_asked_about_data_that_no_container_wrote(
+    compose: Compose, served: Served, mounts: list[str]
+) -> None:
+    put({"src/a": "1"})
+    project("./src:/src")
+    lines(compose("up -d"))
+    project(*mounts)
+    assert advised_flags(compose("up -d -y")).startswith("--abandon-data shop_src.")
+    report_unwritten(served)
+    assert "left behind" not in str(lines(compose("up -d")))
+    assert launch(served).data_volumes == ()
+
+
+@pytest.mark.parametrize(("answer", "code"), [(True, 0), (False, 1)])
+def test_question_that_names_the_data_is_consent(
+    compose: Compose, monkeypatch: pytest.MonkeyPatch, answer: bool, code: int
+) -> None:
+    project("/srv/a:/a")
+    lines(compose("up -d"))
+    project()
+    asked = list[str]()
+    monkeypatch.setattr("node.cli.session.sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True)))
+    monkeypatch.setattr("click.confirm", lambda question, err: asked.append(question) or answer)
+    assert (compose("up -d -y").code, asked) == (1, [])
+    assert (compose("up -d").code, asked) == (code, ["Go on without the data in /srv/a?"])

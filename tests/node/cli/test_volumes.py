@@ -40,8 +40,8 @@ def test_volume_is_listed_with_host_size_and_users(db: Typed) -> None:
         [],
         ["service stop shop/db"],
         ["service scale shop/db=0"],
-        ["service upgrade shop/db -v other:/data --abandon-data"],
-        ["service upgrade shop/db -v other:/data --abandon-data", "service finish shop/db"],
+        ["service upgrade shop/db -v other:/data --abandon-data data"],
+        ["service upgrade shop/db -v other:/data --abandon-data data", "service finish shop/db"],
     ],
     ids=str,
 )
@@ -95,7 +95,7 @@ def test_host_that_does_not_answer_stays_the_home_of_its_volume(db: Typed, serve
     assert db("container", "rm", "one", "--yes").code == 0
     refused = db("volume", "rm", "far", "--yes")
     assert (refused.code, "h2 does not answer" in refused.err) == (1, True)
-    assert [(row.name, row.host_id) for row in served.replica.state.volumes.values()] == [("far", 2)]
+    assert [row.host_id for row in served.replica.state.volumes.values() if row.name == "far"] == [2]
 
 
 def test_host_with_data_is_removed_only_with_lose_data(db: Typed, served: Served) -> None:
@@ -139,7 +139,7 @@ def test_service_with_anonymous_data_is_replaced_only_if_that_is_given_up(db: Ty
     served.do(served.replica.restore, written(served.replica.state))
     refused = db("service", "replace", "shop/db", "shop/db2")
     assert (refused.code, "db has data in /var/lib/pg" in refused.err) == (1, True)
-    assert db("service", "replace", "shop/db", "shop/db2", "--abandon-data", "--no-wait").code == 0
+    assert db("service", "replace", "shop/db", "shop/db2", "--abandon-data", "/var/lib/pg", "--no-wait").code == 0
 
 
 def test_refused_repository_says_that_its_generated_password_is_not_stored(db: Typed, served: Served) -> None:

@@ -251,8 +251,8 @@ def test_files_that_take_data_away_from_a_service_are_refused_unless_a_person_ag
     with pytest.raises(PlanError) as refused:
         plan(elsewhere, stack, UPGRADE)
     assert (refused.value.reason, refused.value.why) == ("data", "/home/ann/shop/pg")
-    (planned,) = plan(elsewhere, stack, replace(UPGRADE, abandon_data=True))
-    assert (planned.abandons_data, planned.note) == (True, "its data in /home/ann/shop/pg is left behind")
+    (planned,) = plan(elsewhere, stack, replace(UPGRADE, abandon_data=["/home/ann/shop/pg"]))
+    assert planned.note == "its data in /home/ann/shop/pg is left behind"
 
 
 def test_refusal_names_all_that_its_confirmation_would_give_up() -> None:

@@ -12,6 +12,8 @@ export class ApiError extends Error {
   readonly retryAfter: number | null;
   /** It was a change, and nothing says that it failed: the answer is lost, or the leader is. */
   mayHaveHappened = false;
+  /** The names that the list `field` lacks for the request to be accepted. */
+  missing: readonly string[] = [];
 
   constructor(
     status: number,
@@ -152,6 +154,7 @@ function errorOf(response: Response, content: unknown): ApiError {
     detail?: string;
     message?: string;
     fieldName?: string;
+    missing?: string[];
   };
   const wait = Number(response.headers.get("Retry-After")) || null;
   // Without a detail, the message is the code again: `NotFound` is to be read as words.
@@ -162,5 +165,7 @@ function errorOf(response: Response, content: unknown): ApiError {
   const detail = said.detail || message || response.statusText || `HTTP ${response.status}`;
   // The code of Kubernetes is the status again.
   const code = typeof said.code === "number" ? said.reason : said.code;
-  return new ApiError(response.status, code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
+  const error = new ApiError(response.status, code ?? `HTTP${response.status}`, detail, said.fieldName ?? null, wait);
+  error.missing = said.missing ?? [];
+  return error;
 }

@@ -16,11 +16,22 @@ const words = speak(
 
 interface Props {
   readonly error: Error | null;
-  readonly value: boolean;
-  readonly onChange: (value: boolean) => void;
+  /** The names of the data that is given up. */
+  readonly value: readonly string[];
+  readonly onChange: (value: readonly string[]) => void;
 }
 
+/** The tick holds for the names that it shows: a refusal with further names takes it away. */
 export function AbandonData({ error, value, onChange }: Props) {
-  if (!value && !(error instanceof ApiError && error.field === "abandonData")) return null;
-  return <Flag label={words.label} hint={words.hint} value={value} onChange={onChange} />;
+  const missing = error instanceof ApiError && error.field === "abandonData" ? error.missing : [];
+  const names = [...new Set([...value, ...missing])];
+  if (names.length === 0) return null;
+  return (
+    <Flag
+      label={`${words.label}: ${names.join(", ")}`}
+      hint={words.hint}
+      value={names.length === value.length}
+      onChange={(isOn) => onChange(isOn ? names : [])}
+    />
+  );
 }

@@ -122,7 +122,7 @@ async def test_new_image_on_data_is_not_taken_back_unasked_but_new_settings_are(
         assert "db keeps its new image" in release.message
         assert (await roll_back(shop)).body["fieldName"] == "downgrade"
         assert (shop.runs("db", 101), shop.runs("app", 1)) == (True, True)
-        assert "without its data in rows" in str((await roll_back(shop, number=1, downgrade=True)).body)
+        assert (await roll_back(shop, number=1, downgrade=True)).body["missing"] == ["rows"]
         await roll_back(shop, downgrade=True)
         assert (shop.runs("db", 100), problems(shop)) == (True, [])
 

@@ -69,7 +69,7 @@ def test_mount_that_a_rollback_would_bring_back_permits_no_second_server() -> No
     primary = launch(data_volumes=DATA, **SHARED)
     state = settled(database(launch=primary, sidekicks=(Sidekick(name="server", launch=using("db")),)))
     bare = (Sidekick(name="server", launch=launch()),)
-    state = settled(done(state, c.UpgradeService(id=1, launch=primary, sidekicks=bare, abandon_data=True)))
+    state = settled(done(state, c.UpgradeService(id=1, launch=primary, sidekicks=bare, abandon_data=("db",))))
     assert "after a rollback" in refusal(state, SCALE_UP)
 
 

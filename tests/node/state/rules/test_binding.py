@@ -28,6 +28,7 @@ from tests.node.plan.leader.services.test_moving import without_h1
 
 GLOBAL = {GLOBAL_LABEL: "true"}
 DOWN, UP = c.UpdateService(id=1, scale=0), c.UpdateService(id=1, scale=1)
+ITS_DATA = (*(each.partition(":")[0] for each in (*DB.data_volumes, *PG.data_volumes)), "/var/lib/pg")
 ON_LABEL = GLOBAL | {HOST_LABEL: "db=yes"}
 
 
@@ -81,7 +82,7 @@ def test_copies_of_a_global_service_attract_nobody_even_after_its_row_is_purged(
 
 
 @pytest.mark.parametrize(
-    "change", [c.RemoveService(id=2), c.UpgradeService(id=2, launch=replace(DB, labels=GLOBAL), abandon_data=True)]
+    "change", [c.RemoveService(id=2), c.UpgradeService(id=2, launch=replace(DB, labels=GLOBAL), abandon_data=ITS_DATA)]
 )
 def test_neighbour_that_leaves_a_copy_last_does_not_take_it_from_a_service(change: c.SingleCommand) -> None:
     state = with_service(after(shop(scale=1, launch=DB)), "other", launch=DB, scale=1)
@@ -159,7 +160,7 @@ def test_global_service_waits_until_one_of_its_hosts_has_its_data(config: Launch
     assert after(state, upgrade).services[1].state == "upgrading"
     disposable = replace(config, labels=ON_LABEL | {"corral.move": "always"})
     state = after(state, replace(upgrade, launch=disposable), c.FinishUpgrade(id=1))
-    assert hosts(after(state, replace(upgrade, abandon_data=True), c.FinishUpgrade(id=1))) == [3]
+    assert hosts(after(state, replace(upgrade, abandon_data=ITS_DATA), c.FinishUpgrade(id=1))) == [3]
 
 
 @pytest.mark.parametrize("config", [DB, PG, launch()], ids=["volume", "folder", "anonymous"])
@@ -223,7 +224,7 @@ def test_predecessor_does_not_keep_a_service_from_giving_up_its_earlier_copy() -
     state = after(shop(scale=1, launch=DB), c.RemoveService(id=1), AGAIN)
     for config in (replace(DB, labels={"corral.move": "always"}, valid_host_ids=(2,)), DB):
         state = after(
-            state, c.UpgradeService(id=2, launch=config, interval_ms=0, abandon_data=True), c.FinishUpgrade(id=2)
+            state, c.UpgradeService(id=2, launch=config, interval_ms=0, abandon_data=ITS_DATA), c.FinishUpgrade(id=2)
         )
     assert hosts(state) == [2]
 

@@ -17,7 +17,7 @@ def refusal(state: State, command: c.SingleCommand) -> str:
     return result.message if isinstance(result, Refused) else ""
 
 
-def upgrade(*mounts: str, abandon_data: bool = False, **fields: Any) -> c.UpgradeService:
+def upgrade(*mounts: str, abandon_data: tuple[str, ...] = (), **fields: Any) -> c.UpgradeService:
     return c.UpgradeService(id=1, launch=launch(data_volumes=mounts, **fields), abandon_data=abandon_data)
 
 
@@ -37,9 +37,12 @@ def upgrade(*mounts: str, abandon_data: bool = False, **fields: Any) -> c.Upgrad
 )
 def test_upgrade_that_takes_data_away_needs_a_persons_word(old: list[str], new: list[str], lost: str) -> None:
     state = after(shop(scale=1, launch=launch(data_volumes=tuple(old))))
-    said = lost and f"web would start without its data in {lost}: keep that mount, or confirm this"
+    said = lost and f"web would start without its data in {lost}: keep that mount, or give that up"
     assert refusal(state, upgrade(*new)) == said
-    assert not refusal(state, upgrade(*new, abandon_data=True))
+    names = getattr(apply(state, upgrade(*new), at=2000).result, "missing", ())
+    assert names == tuple(each.partition(":")[0] for each in lost.split(", ") if each)
+    assert not refusal(state, upgrade(*new, abandon_data=names))
+    assert bool(refusal(state, upgrade(*new, abandon_data=("other", *names[1:])))) == bool(lost)
     assert not refusal(state, upgrade(*new, labels={"corral.move": "always"}))
 
 

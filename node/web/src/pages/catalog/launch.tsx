@@ -109,7 +109,7 @@ export function findLack(name: string, questions: readonly Question[], answers: 
 
 export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchProps) {
   const { draft, questions, answers, answer } = useAnswers(version, stack);
-  const [abandonData, setAbandonData] = useState(false);
+  const [abandonData, setAbandonData] = useState<readonly string[]>([]);
   const [granted, setGranted] = useState("");
   const name = stack?.name ?? draft.value.name.trim();
   const body = {

@@ -92,7 +92,7 @@ interface GoBackProps {
 }
 
 function GoBack({ service, now, to, onClose }: GoBackProps) {
-  const [abandonData, setAbandonData] = useState(false);
+  const [abandonData, setAbandonData] = useState<readonly string[]>([]);
   const { launchConfig, secondaryLaunchConfigs, number } = to;
   const inServiceStrategy = { launchConfig, secondaryLaunchConfigs, digestsOfVersion: number, abandonData };
   const act = () => post(service.actions["upgrade"] ?? "", { inServiceStrategy });

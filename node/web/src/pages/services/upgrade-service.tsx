@@ -130,7 +130,7 @@ function Form({ service }: { service: Service }) {
   const configs = configsOf(service);
   const wanted = configs.map((config, at) => configOf(config, value.changes[at] ?? {}));
   const [launchConfig, ...secondaryLaunchConfigs] = wanted;
-  const [abandonData, setAbandonData] = useState(false);
+  const [abandonData, setAbandonData] = useState<readonly string[]>([]);
   const action = useAction(async () => {
     const inServiceStrategy = {
       launchConfig,

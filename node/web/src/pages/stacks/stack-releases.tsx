@@ -1,5 +1,6 @@
 /** A stack's releases, with their changes, the log of a failure, and the way back. */
 import { useState } from "preact/hooks";
+import { AbandonData } from "../../parts/abandon-data.tsx";
 import { ApiError, post } from "../../api/client.ts";
 import type { Environment, Release } from "../../api/types.ts";
 import { Problem } from "../../parts/action.tsx";
@@ -82,12 +83,14 @@ export function Releases({ stack }: { stack: Environment }) {
 
 function RollBack({ stack, number, onClose }: { stack: Environment; number: number; onClose: () => void }) {
   const [downgrade, setDowngrade] = useState(false);
-  const act = () => post(stack.actions["restorerelease"] ?? "", { number, downgrade });
+  const [abandonData, setAbandonData] = useState<readonly string[]>([]);
+  const act = () => post(stack.actions["restorerelease"] ?? "", { number, downgrade, abandonData });
   return (
     <Ask title={words.rollBackTitle(number)} verb={words.rollBack} onClose={onClose} act={act}>
       {(error) => (
         <>
           <p>{words.says}</p>
+          <AbandonData error={error} value={abandonData} onChange={setAbandonData} />
           {(downgrade || (error instanceof ApiError && error.field === "downgrade")) && (
             <Flag label={words.downgrade} value={downgrade} onChange={setDowngrade} />
           )}

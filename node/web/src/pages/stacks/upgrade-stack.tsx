@@ -52,7 +52,7 @@ function Form({ stack }: { stack: Environment }) {
   const version = JSON.stringify(services.map((each) => [each.name, each.scale, each.launchConfig]));
   // The cluster keeps the variables that a request lacks, so those that were taken out of the form are sent empty.
   const emptied = Object.keys(stack.environment ?? {}).map((name) => [name, ""] as const);
-  const [abandonData, setAbandonData] = useState(false);
+  const [abandonData, setAbandonData] = useState<readonly string[]>([]);
   const body = { ...bodyOf({ ...draft.value, variables: [...emptied, ...draft.value.variables] }), abandonData };
   const planned = usePlan(hasFile ? upgrade : undefined, body, version);
   const action = useSending(body, async () => {
