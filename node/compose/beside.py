@@ -107,6 +107,11 @@ def plan_relative_mounts(project: Project, context: MountContext) -> tuple[Proje
     for each in found:
         above = [one for one in found if one.source and _is_below(each, one)]
         each.source = _choose_source(each, above[-1] if above else None, project, context)
+        if twin := next(
+            (one for one in found if one is not each and one.source == each.source in project.aliases), None
+        ):
+            problem = f"{twin.shown} and {each.shown} would be one volume, since it was renamed from one to the other"
+            raise RelativeMountError(problem, "choose a third path for the one that is to start empty")
     for each in (each for each in found if not is_folder(each.source)):
         _pack(each, {one.path: one.kind for one in found if one.source and _is_below(one, each)}, project, context)
     secrets = {each.mount.name: each.value for each in found if each.mount}
@@ -201,14 +206,20 @@ def _host_folder(each: RelativeMount, context: MountContext) -> str:
 
 
 def _running_mount(each: RelativeMount, project: Project, context: MountContext) -> SecretMount | None:
-    names = tuple(f"{project.name}.{way}.{_identity(each.shown)}" for way in ("copy", "files"))
-    mounts = (mount for _, launch in _launches(context.running) for mount in launch.secrets)
-    return next((mount for mount in mounts if mount.name.startswith(names)), None)  # Any revision.
+    """Return the secret with a path's content, of any revision, and also from before a rename of stack or volume."""
+    names = tuple(f"{way}.{_identity(each.shown)}" for way in ("copy", "files"))
+    volume = project.docker_name(_volume_name(project, each.path))
+    for _, launch in _launches(context.running):
+        for mount in launch.secrets:
+            fills_volume = mount.is_from_project and launch.volume_at(mount.target).startswith(f"{volume}:")
+            if fills_volume or mount.name.partition(".")[2].startswith(names):
+                return mount
+    return None
 
 
 def _choose_source(each: RelativeMount, above: RelativeMount | None, project: Project, context: MountContext) -> str:
     """Return the `source` of a path. `above` is the nearest mounted folder above it that is no copy."""
-    volume, running = _volume_name(project, each.path), named_volumes(context.running)
+    volume, running = project.docker_name(_volume_name(project, each.path)), named_volumes(context.running)
     existing = {*running, *context.on_hosts}
     is_copied = volume not in running and _running_mount(each, project, context)
     if each.declared_as == "copy" or (is_copied and not each.declared_as and "rw" not in each.access):

@@ -65,7 +65,7 @@ def pick_common_host(project: Project, hosts: Mapping[str, Collection[str]]) -> 
     homes = [
         host
         for host, names in hosts.items()
-        if any(name in sources or name.startswith(f"{project.name}_") for name in names)
+        if any(name in sources or project.aliases.get(name, name).startswith(f"{project.name}_") for name in names)
     ]
     return "" if len(hosts) < 2 or len(homes) > 1 else (homes or [*hosts])[0]
 

@@ -201,6 +201,10 @@ class Project:
         """Whether a stack that is created from the files is isolated; None if they leave that to the cluster."""
         return (self.declares_networks or None) if self.is_isolated is None else self.is_isolated
 
+    def docker_name(self, volume: str) -> str:
+        """Return Docker's name for the volume that the files call `volume`."""
+        return next((name for name, alias in self.aliases.items() if alias == volume), volume)
+
 
 def to_compose_service(state: State, service: Service) -> ComposeService:
     """Convert a deployed service to a ComposeService, looking up the names of its targets and certificates."""

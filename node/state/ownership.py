@@ -45,16 +45,35 @@ def why_not_owned(state: State, stack: Stack, written: Sequence[tuple[Any, Any]]
 
 
 def why_taken(state: State, written: Iterable[tuple[Any, Any]]) -> str | None:
-    """Return why a stack may not begin to use a name as its own: one with a shorter name has it as its own already."""
+    """Return why a stack may not begin to use a name as its own: another stack has it as its own already."""
     services = [(old, new) for old, new in written if isinstance(new, Service)]
     for old, new in services:
         stack = state.stacks[new.stack_id]
+        if why := _why_renamed(state, stack, old, new):
+            return why
         if "-" in stack.name:  # Otherwise no other stack's prefix begins its own.
             owners = _Owners(state, stack, {after.id: before for before, after in services})
             for field, name in sorted(_wanted(state, stack, old, new)):
                 if other := owners.earlier_namesake(field, name):
                     what = f"the stack {other.name} has a {_NOUNS[field]} called {name[:60]!a} too"
                     return f"{what}, and the two would share it: give this one another name, or remove that one"
+    return None
+
+
+def _why_renamed(state: State, stack: Stack, old: Service | None, new: Service) -> str | None:
+    """Return why a service may not begin to use a volume that is named after its stack, but renamed for another."""
+    own = lowercase(stack.name)
+    if old is not None and (old.launch, old.sidekicks) == (new.launch, new.sidekicks):
+        return None
+    added = (name for field, name in _wanted(state, stack, old, new) if field == "dataVolumes")
+    names = {name for name in added if own in _prefixes(name)}
+    for row in state.volumes.values() if names else ():
+        is_renamed = row.alias and row.name in names and row.environment_id == stack.environment_id
+        if is_renamed and row.owner != stack.id and own not in _prefixes(row.alias):
+            what = (
+                f"{row.name[:60]} is Docker's name for the renamed volume {row.alias[:60]}, with another stack's data"
+            )
+            return f"{what}: give this stack or this volume another name"
     return None
 
 

@@ -1,6 +1,6 @@
 """The API resource `project`, which is an environment: an isolated set of hosts, stacks and names."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import Any, Literal
 
 from node.api.calls.call import Call
@@ -36,6 +36,7 @@ from node.api.definitions.storage import all_images, pool_of
 from node.api.definitions.streams import PROJECT_LINKS
 from node.api.definitions.swarm_recovery import SWARM_ACTIONS
 from node.api.definitions.volumes import volumes_of
+from node.api.derived.index import Index
 from node.api.derived.rows import (
     DerivedRow,
     HostPart,
@@ -57,6 +58,7 @@ from node.http.server.errors import ApiError
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
 from node.runtime.checkpoints import filter_rows
 from node.state.confinement import allows_host_privileges
+from node.state.resources.volume_aliases import aliases_in
 from node.state.site_access import CREATORS_SETTING, may_users_create_environments
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
@@ -131,11 +133,19 @@ def _may_change(call: Call, row: Environment) -> bool:
     return call.caller.account_id is not None and "owner" in roles_in(call.state, call.caller.account_id, row.id)
 
 
+def _volume_aliases(index: Index) -> Generator[None, None, dict[int, dict[str, str]]]:
+    """Map the id of each environment with renamed volumes to their aliases, by Docker's name."""
+    yield
+    renamed = {row.environment_id for row in index.state.volumes.values() if row.alias}
+    return {each: aliases_in(index.state, each) for each in renamed}
+
+
 def _values(call: Call, row: Environment) -> Values:
     values = common_values(row, kind="project", owner=row.id, state=row.state)
     values["accountId"] = None
     values["apiDomain"] = row.api_domain or None
     values[_PRIVILEGES] = allows_host_privileges(call.state, row)
+    values["volumeAliases"] = call.index.found(_volume_aliases).get(row.id)
     return values | orchestration_values(row) | release_values(call.state, row)
 
 
@@ -234,6 +244,9 @@ _FIELDS = {
         CREATE | UPDATE,
         description="whether owners, members and keys of the environment may become root on its hosts, and so"
         " administer the whole cluster; only administrators change this",
+    ),
+    "volumeAliases": define(
+        "map[string]", NULLABLE, description="the `alias` of each renamed volume, by its name in Docker"
     ),
     "apiDomain": define(
         "string",

@@ -44,6 +44,7 @@ from node.model import NO_OPTIONS, Container, Domain, Service, ServiceConfig, St
 from node.runtime.checkpoints import off_loop
 from node.state.protection import ProtectionCache
 from node.state.resources.slot_volumes import anonymous_paths
+from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.rules.domains import route_of
@@ -53,6 +54,7 @@ from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domain_edits import keep_manual_changes
 from node.state.traffic.domains import DomainSource, is_built_in_balancer, published_domains
 from node.state.units import launches_of
+lazy from node.compose.aliases import with_docker_names
 lazy from node.compose.document import ComposeError
 lazy from node.compose.pinning import pick_common_host, pin_project, why_one_host
 lazy from node.compose.plan import (
@@ -155,6 +157,10 @@ def _plan(
 ) -> _Plan:
     """Return the project, the plan and the warnings of the files; it runs in a thread."""
     state, project = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows))
+    try:
+        project = with_docker_names(project, aliases_in(state, stack.environment_id))
+    except ValueError as error:
+        raise ApiError("InvalidOption", str(error), field="dockerCompose") from None
     if isinstance(stack, CreateStack) and stack.is_isolated and project.is_isolated is None:
         project = replace(project, is_isolated=True)
     project = with_shared_volumes(_on_one_host(project, state, stack.environment_id, rows))

@@ -126,6 +126,7 @@ def _values(call: Call, row: ListedVolume) -> Values:
     seen = _on_disk(call, row.host_id).get(row.engine_name or "")
     users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
     copy, stored = copy_status(call.index, row), _stored(call, row)
+    owner = stored and call.state.stacks.get(stored.owner)
     return {
         **values,
         "alias": stored.alias or None if stored else None,
@@ -141,6 +142,7 @@ def _values(call: Call, row: ListedVolume) -> Values:
         "isPrunable": seen is not None and seen.is_own and not users and row.removed is None and copy is None,
         "isWritten": stored is None or may_be_written(call.state, stored),
         "lastBackup": call.index.found(_last_backups).get((row.host_id, row.engine_name or row.name)),
+        "ownerId": format_id("environment", owner.id) if owner and owner.removed is None else None,
         "path": row.path,
         "sizeBytes": seen and seen.size_bytes,
         "uri": f"file://{row.name}" if is_path else row.name and f"{driver}:///{row.name}",
@@ -257,6 +259,7 @@ VOLUME = Definition(
         "isWritten": define("boolean", description="false if its host has seen that no container has written to it"),
         "lastBackup": define("date", NULLABLE, description="when its last successful backup ended"),
         "name": define("string", CREATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
+        "ownerId": define("reference[environment]", NULLABLE, description="the stack that has used it first"),
         "path": define("string", NULLABLE, description="the path of an anonymous volume in its container"),
         "sizeBytes": define(
             "int", NULLABLE, description="the volume's size as its host last measured it; null for folders"

@@ -142,10 +142,12 @@ def _deletable_volumes(deployment: Deployment, names: Sequence[str]) -> Iterator
     stack.refresh(with_containers=True)
     leaving = {each["id"] for row in stack.rows(names) for each in (row, *(row.get("instances") or ()))}
     configs = [each.config for name, each in project.services.items() if name in names]
-    own = (project.own_volumes & named_volumes(configs)) | relative_volumes(project, configs)
+    mounted = {project.aliases.get(name, name) for name in named_volumes(configs)}
+    own = (project.own_volumes & mounted) | relative_volumes(project, configs)
     for each in list_volumes(stack.session):
         users = {user["id"] for user in each.row["usedBy"]}
-        if each.row["externalId"] and (each.row["name"] in own or (each.row["name"] is None and users & leaving)):
+        name = project.aliases.get(each.row["name"], each.row["name"])
+        if each.row["externalId"] and (name in own or (name is None and users & leaving)):
             if users <= leaving:
                 yield each
             else:

@@ -27,12 +27,22 @@ _dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be
 
 
 def _list_volumes(session: ApiSession, repository: Json) -> list[Json]:
-    return list(session.act("repository", repository["id"], "volumes")["volumes"])
+    rows = session.act("repository", repository["id"], "volumes")["volumes"]
+    return [{**row, "alias": _aliases(session).get(row["volume"])} for row in rows]
+
+
+def _aliases(session: ApiSession) -> dict[str, str]:
+    """Return the aliases of renamed volumes by Docker's name, under which their backups stay."""
+    return session.environment.get("volumeAliases") or {}
 
 
 def _matching(known: Sequence[Json], text: str) -> list[Json]:
     """Return the volumes of this name, or those of the service or container of this name."""
-    named = [each for each in known if text in (each["volume"], f"{each['host']}:{each['volume']}", each["name"])]
+    named = [
+        each
+        for each in known
+        if text == each["name"] or text.removeprefix(f"{each['host']}:") in (each["volume"], each.get("alias"))
+    ]
     return named or [each for each in known if text in each["users"]]
 
 
@@ -195,9 +205,11 @@ def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, comm
 @pass_session
 def snapshots(session: ApiSession, volume: str | None) -> None:
     """List the backups in the repository, the newest first; also those of other clusters."""
+    aliases = _aliases(session)
+    volume = next((name for name, alias in aliases.items() if alias == volume), volume)
     columns = (
         Column("ID", lambda row: row["id"][:8]),
-        Column("VOLUME", lambda row: row["volume"], is_whole=True),
+        Column("VOLUME", lambda row: aliases.get(row["volume"], row["volume"]), is_whole=True),
         Column("HOST", lambda row: row["host"]),
         Column("MODE", lambda row: row["mode"] + (", torn" if row.get("isTorn") else "")),
         Column("TAKEN", lambda row: render_moment(row["time"] / 1000, time.time())),

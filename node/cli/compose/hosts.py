@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from node.cli.compose.packing import Packer, kind_of
@@ -111,7 +112,8 @@ def adapt_to_cluster(
         _check_no_data_left(each, around, stack, volumes)
         homes = {row["hostId"] for row in volumes if row["name"] == each.source}
         where_is = ", ".join(sorted(name for key, name in hosts.items() if key in homes)) or host
-        report.info(clean(_describe(each, project.name, where_is)))
+        shown = replace(each, source=project.aliases.get(each.source, each.source))
+        report.info(clean(_describe(shown, project.name, where_is)))
         for warning in _warnings(each, is_in_place=bool(host) and host == _own_host(session)):
             report.warn(clean(warning))
     return planned
@@ -239,13 +241,14 @@ def _check_no_data_left(
 ) -> None:
     """Raise CliError if a path would start empty although the stack may have left its data in another checkout.
 
-    Hosts do not remember whose folder it was. It counts if its checkout is named like the stack, or if nothing uses it
-    and the stack is not new; but never if only services of other stacks use it.
+    A folder counts if its checkout is named like the stack, or if nothing uses it and the stack is not new; but never
+    if it is another stack's, and no service of this one uses it.
     """
     hidden, own = _hidden_folders(each, around), {row["id"] for row in stack.services.values()}
     for row in (row for row in volumes if row["name"] in hidden):
         users = {user["id"] for user in row["usedBy"] if user["kind"] == "service"}
-        if users and users.isdisjoint(own):
+        is_foreign = users or row["ownerId"] not in (None, (stack.row or {}).get("id"))
+        if is_foreign and users.isdisjoint(own):
             continue
         left = row["name"]
         is_named_alike = left.endswith(f"/{stack.name}{each.shown.removeprefix('.')}")

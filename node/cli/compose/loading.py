@@ -5,8 +5,11 @@ from collections.abc import Mapping, Sequence
 from node.cli.compose.files import FileOptions, load_project
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
+from node.cli.errors import CliError
 from node.cli.inputs import check_name
+from node.cli.output import clean
 from node.cli.session import ApiSession
+from node.compose.aliases import with_docker_names
 from node.compose.project import Project
 
 
@@ -24,4 +27,7 @@ def load_with_stack(
 
     project = load_project(options, named, report, variables, lambda: stacks[0].volumes())
     report.is_plain = not project.is_legacy
-    return project, stacks[0], report
+    try:
+        return with_docker_names(project, session.environment.get("volumeAliases") or {}), stacks[0], report
+    except ValueError as error:
+        raise CliError(clean(str(error))) from None

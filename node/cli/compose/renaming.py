@@ -2,6 +2,7 @@
 
 import sys
 from collections import defaultdict
+from collections.abc import Sequence
 from posixpath import normpath
 
 import click
@@ -9,6 +10,7 @@ import click
 from node.cli.compose.report import Report
 from node.cli.compose.stack import Json, RemoteStack, config_of
 from node.cli.errors import CliError
+from node.compose.beside import relative_volumes
 from node.compose.project import Project
 from node.model import LaunchConfig, ServiceConfig
 from node.model.images import split_image
@@ -42,6 +44,7 @@ def offer_rename(project: Project, stack: RemoteStack, report: Report, *, only_w
     if click.prompt(question, type=click.Choice(["rename", "copy"]), err=True) == "copy":
         return False
     stack.session.client.put(stack.session.path("stack", twins[0]["id"]), {"name": new})
+    del stack.session.environment  # Its volumes have new aliases.
     report.info(f"Renamed stack {old} to {new}")
     return True
 
@@ -60,7 +63,23 @@ def _find_twins(project: Project, stack: RemoteStack) -> list[Json]:
         if rows.keys() == wanted.keys() and any(map(_has_data, rows.values()))
         if all(_outline(config_of(row), project) == wanted[name] for name, row in rows.items())
     ]
-    return [stack.session.client.get(stack.session.path("stack", each)) for each in found]
+    rows = stack.session.list("stack")
+    emptied = [row for row in rows if row["id"] not in stacks]
+    return [row for row in rows if row["id"] in found] or _with_same_volumes(project, stack, emptied)
+
+
+def _with_same_volumes(project: Project, stack: RemoteStack, emptied: Sequence[Json]) -> list[Json]:
+    """Return those of the stacks without services, as after `down`, whose volumes the project has under its prefix."""
+    configs = [each.config for each in project.services.values()]
+    own, prefix = project.own_volumes | relative_volumes(project, configs), f"{project.name}_"
+    wanted = {name.removeprefix(prefix) for name in own if name.startswith(prefix)}
+    left = defaultdict[str, set[str]](set)
+    for row in stack.session.list("volume") if emptied and wanted else ():
+        if row["externalId"] and row["name"] and row["binding"] != "released":
+            left[row["ownerId"]].add(row["alias"] or row["name"])
+    return [
+        row for row in emptied if wanted and {f"{row['name'].lower()}_{each}" for each in wanted} == left[row["id"]]
+    ]
 
 
 def _has_data(row: Json) -> bool:

@@ -31,6 +31,7 @@ DIFFERENCES = (
         r"\w*(github|ldap)config field \w+\.(default|maxLength|minLength|nullable|options|required|type).*",
         "a setting with a default may be left out; the secret is a password; GitHub's site access starts restricted",
     ),
+    (r"project field extra volumeAliases|volume field extra ownerId", "volumes follow their stack through renames"),
     (r"project field extra apiDomain", "the API and the pages under a domain"),
     (r"type git(Source|Deployment)|\w+ links extra gitSources?|environment field extra gitSourceId", "stacks from git"),
     (r"type dnsProvider|\w+ links extra dnsProviders", "zones for the challenge dns-01"),

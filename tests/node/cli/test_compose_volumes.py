@@ -1,12 +1,15 @@
 """What `node compose` does with volumes that files share, give up or rename."""
 
+import json
+import os
+import re
 from pathlib import Path
-
 from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
+from node.ports import EngineVolume
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, running, services, write
@@ -90,3 +93,76 @@ def test_question_that_names_the_data_is_consent(
     monkeypatch.setattr("click.confirm", lambda question, err: asked.append(question) or answer)
     assert (compose("up -d -y").code, asked) == (1, [])
     assert (compose("up -d").code, asked) == (code, ["Go on without the data in /srv/a?"])
+
+
+DATA = "services: {web: {image: a, volumes: ['db:/db', './data:/data']}}\nvolumes: {db: }"
+
+
+@pytest.fixture
+def renamed(compose: Compose, typed: Typed, served: Served) -> tuple[str, ...]:
+    """The mounts of the stack store, which was deployed from DATA as shop."""
+    write(DATA)
+    lines(compose("up -d"))
+    assert typed("stack", "rename", "shop", "store").code == 0
+    return launch(served).data_volumes
+
+
+def test_renamed_stack_keeps_its_volumes(compose: Compose, served: Served, renamed: tuple[str, ...]) -> None:
+    os.chdir(Path.cwd().rename("../store").resolve())
+    for line in ("up -d", "down", "up -d"):
+        assert "left behind" not in str(lines(compose(line)))
+    assert (launch(served).data_volumes, compose("diff").code) == (renamed, 0)
+
+
+def test_api_maps_the_names_of_a_renamed_stack(typed: Typed, served: Served, compose: Compose) -> None:
+    write(text := DATA.replace(", './data:/data'", ""))
+    lines(compose("up -d"))
+    typed("stack", "rename", "shop", "store")
+    body = json.dumps({"dockerCompose": text.replace("image: a", "image: b")})
+    assert typed("api", "POST", "environments/1e1?action=upgrade", "--data", body).code == 0
+    assert (launch(served).image, launch(served).named_volumes) == ("b", ("shop_db",))
+
+
+@pytest.mark.usefixtures("renamed")
+def test_new_stack_of_the_old_name_neither_mounts_nor_deletes_that_data(compose: Compose, served: Served) -> None:
+    served.engine.named_volumes["shop_db"] = EngineVolume("shop_db", True, 1)
+    lines(compose("-p store down"))
+    assert "Docker's name for the renamed volume store_d" in compose("-p shop up -d").err
+    assert "is deleted" not in compose("-p shop down -v").err
+    assert "store_db" in compose("-p store down -v").err
+
+
+@pytest.mark.parametrize(("old", "new"), [("./data:", "./var/data:"), ("db:", "pg:")])
+def test_data_follows_a_rename_that_the_refusal_offers(
+    compose: Compose, typed: Typed, served: Served, old: str, new: str
+) -> None:
+    write(DATA)
+    lines(compose("up -d"))
+    before = launch(served).data_volumes
+    write(text := DATA.replace(old, new))
+    [command] = re.findall("`node (volume rename .*?)`", compose("up -d").err)
+    assert typed(*command.split()).code == 0
+    lines(compose("up -d"))
+    assert launch(served).data_volumes == before
+    write(text.replace("']", f"', '{old}/other']").replace("{pg: }", "{pg: , db: }"))
+    assert "a third" in compose("up -d").err
+
+
+def test_folder_that_is_renamed_after_down_asks_too(compose: Compose, served: Served) -> None:
+    write(DATA)
+    lines(compose("up -d"))
+    lines(compose("down"))
+    os.chdir(Path.cwd().rename("../store").resolve())
+    assert "node stack rename shop store" in compose("up -d").err
+
+
+def test_unused_folder_of_another_stack_refuses_nothing(compose: Compose, served: Served) -> None:
+    for mounts, line in (
+        (["/opt/x/a:/a"], "-p blog up -d"),
+        ([], "-p blog down"),
+        ([], "up -d"),
+        (["./a:/a"], "up -d"),
+    ):
+        project(*mounts)
+        lines(compose(line))
+    assert launch(served).named_volumes[0].startswith("shop_a.")
