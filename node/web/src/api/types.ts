@@ -853,7 +853,7 @@ export interface Environment extends Resource {
 }
 
 export interface EnvironmentUpgrade extends Resource {
-  readonly abandonData: boolean | null;
+  readonly abandonData: readonly string[] | null;
   readonly dockerCompose: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly externalId: string;
@@ -1147,7 +1147,7 @@ export interface ImageList extends Resource {
 }
 
 export interface InServiceUpgradeStrategy extends Resource {
-  readonly abandonData: boolean | null;
+  readonly abandonData: readonly string[] | null;
   readonly batchSize: number | null;
   readonly digestsOfVersion: number | null;
   readonly intervalMillis: number | null;
@@ -1520,6 +1520,7 @@ export interface LoadBalancerService extends Resource {
   readonly retainIp: boolean | null;
   readonly scale: number;
   readonly selectorLink: string | null;
+  readonly sharedVolumes: readonly string[] | null;
   readonly skipDependencies: readonly string[] | null;
   readonly startOnCreate: boolean | null;
   readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
@@ -1807,6 +1808,7 @@ export interface Project extends Resource {
   readonly transitioningMessage: string | null;
   readonly transitioningProgress: number | null;
   readonly uuid: string | null;
+  readonly volumeAliases: Readonly<Record<string, string>> | null;
 }
 
 export interface ProjectMember extends Resource {
@@ -2030,6 +2032,7 @@ export interface RestartPolicy extends Resource {
 }
 
 export interface RestoreReleaseInput extends Resource {
+  readonly abandonData: readonly string[] | null;
   readonly downgrade: boolean;
   readonly key: string | null;
   readonly number: number | null;
@@ -2246,6 +2249,7 @@ export interface Service extends Resource {
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly selectorContainer: string | null;
   readonly selectorLink: string | null;
+  readonly sharedVolumes: readonly string[] | null;
   readonly skipDependencies: readonly string[] | null;
   readonly startOnCreate: boolean | null;
   readonly state: "activating" | "active" | "canceled-rollback" | "canceled-upgrade" | "canceling-rollback" | "canceling-upgrade" | "deactivating" | "finishing-upgrade" | "inactive" | "registering" | "removed" | "removing" | "requested" | "restarting" | "rolling-back" | "updating-active" | "updating-inactive" | "upgraded" | "upgrading";
@@ -2636,6 +2640,7 @@ export interface Volume extends Resource {
   readonly lastBackup: string | null;
   readonly lastBackupTS: number | null;
   readonly name: string | null;
+  readonly ownerId: string | null;
   readonly path: string | null;
   readonly removed: string | null;
   readonly removedTS: number | null;

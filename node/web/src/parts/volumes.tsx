@@ -1,14 +1,15 @@
 /** A list of volumes, of an environment, a host or a service, with their sizes and users; they are backed up, restored, moved and deleted here. */
 import { HardDrive } from "lucide";
 import { useState } from "preact/hooks";
-import { post } from "../api/client.ts";
+import { ApiError, post } from "../api/client.ts";
 import { nameOf as hostNameOf, isAway } from "../api/hosts.ts";
-import type { BackupRepository, Mount, Volume } from "../api/types.ts";
+import type { BackupRepository, Host, Mount, Volume } from "../api/types.ts";
 import { clock, inEnvironment, listUrl, mayCreate, store } from "../context.ts";
 import { common } from "../words/common.ts";
 import { count, formatAgo, formatBytes, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
 import { Ask } from "./dialog.tsx";
+import { Choice, Flag } from "./inputs.tsx";
 import { useLoaded } from "./loaded.ts";
 import { Empty } from "./page.tsx";
 import { type RowItem, RowMenu } from "./row-menu.tsx";
@@ -27,6 +28,16 @@ const words = speak(
     lastBackup: "Last backup",
     noBackup: "none",
     move: "Move to host",
+    bind: "Use the copy on",
+    bindTitle: (name: string) => `Which copy of ${name} do containers use?`,
+    bindVerb: "Use this copy",
+    bindSays: "Nothing is copied or deleted. A copy that containers have used so far is released.",
+    empty: "Start without data on this host",
+    hasCopy: (host: string) => `${host} (has a copy)`,
+    inDocker: (name: string) => `in Docker: ${name}`,
+    released: "released",
+    unbound: "waits for a choice",
+    copies: (hosts: string) => (hosts ? `copies on ${hosts}` : "no copy found"),
     incomplete: "incomplete copy",
     outdated: "outdated copy",
     deleteTitle: (n: number) => `Delete ${count(n, "volume")}?`,
@@ -52,6 +63,16 @@ const words = speak(
     lastBackup: "上次备份",
     noBackup: "无",
     move: "迁移到主机",
+    bind: "使用指定主机上的副本",
+    bindTitle: (name: string) => `容器使用 ${name} 的哪个副本？`,
+    bindVerb: "使用此副本",
+    bindSays: "不会复制或删除任何数据。容器此前使用的副本将被释放。",
+    empty: "在此主机上以空数据启动",
+    hasCopy: (host: string) => `${host}（有副本）`,
+    inDocker: (name: string) => `Docker 中的名称：${name}`,
+    released: "已释放",
+    unbound: "等待选择",
+    copies: (hosts: string) => (hosts ? `副本位于 ${hosts}` : "未找到副本"),
     incomplete: "不完整的副本",
     outdated: "过期的副本",
     deleteTitle: (n: number) => `删除 ${n} 个卷？`,
@@ -85,18 +106,20 @@ interface User {
 }
 
 /** People know an anonymous volume that a container has left by its description: that container, and the path in it. */
-const nameOf = ({ volume }: Used): string => (volume.name && (volume.description ?? volume.name)) ?? "";
+const nameOf = ({ volume }: Used): string => (volume.name && (volume.description ?? volume.alias ?? volume.name)) ?? "";
 const titleOf = (row: Used): string => nameOf(row) || (row.volume.path ?? "");
-const hostOf = ({ volume }: Used): string => {
-  const host = store.value?.row("hosts", volume.hostId);
+const nameOfHost = (id: string | null): string => {
+  const host = store.value?.row("hosts", id);
   return host ? hostNameOf(host) : "";
 };
+const hostOf = ({ volume }: Used): string => nameOfHost(volume.hostId);
 function stateOf({ volume }: Used): Stateful {
   const host = store.value?.row("hosts", volume.hostId);
   return host && isAway(host) ? { state: "active", condition: "unknown" } : volume;
 }
 function kindOf({ volume }: Used): string {
   if (volume.copy === "incomplete" || volume.copy === "outdated") return words[volume.copy];
+  if (volume.binding === "unbound" || volume.binding === "released") return words[volume.binding];
   return volume.isHostPath ? words.folder : volume.driver === "local" ? words.volume : volume.driver;
 }
 const usersOf = ({ volume }: Used): readonly User[] => volume.usedBy as unknown as readonly User[];
@@ -109,7 +132,12 @@ function columnsOf(isOfHost: boolean, itemsOf: (row: Used) => readonly RowItem[]
       head: common.name,
       class: "main",
       by: nameOf,
-      cell: (row) => nameOf(row) || <span class="soft">{words.anonymous}</span>,
+      cell: (row) => (
+        <>
+          {nameOf(row) || <span class="soft">{words.anonymous}</span>}
+          {row.volume.alias && <span class="soft"> {words.inDocker(row.volume.name ?? "")}</span>}
+        </>
+      ),
     },
     { id: "state", head: common.state, by: (row) => wordOf(stateOf(row)), cell: (row) => <State row={stateOf(row)} /> },
     { id: "kind", head: words.kind, by: kindOf, cell: kindOf },
@@ -120,7 +148,12 @@ function columnsOf(isOfHost: boolean, itemsOf: (row: Used) => readonly RowItem[]
             id: "host",
             head: common.host,
             by: hostOf,
-            cell: (row: Used) => <a href={inEnvironment(`infra/hosts/${row.volume.hostId}`)}>{hostOf(row)}</a>,
+            cell: (row: Used) =>
+              row.volume.hostId ? (
+                <a href={inEnvironment(`infra/hosts/${row.volume.hostId}`)}>{hostOf(row)}</a>
+              ) : (
+                <span class="soft">{words.copies(row.volume.foundOn.map(nameOfHost).join(", "))}</span>
+              ),
           },
         ]),
     { id: "size", head: words.size, by: (row) => row.volume.sizeBytes ?? -1, cell: sizeOf },
@@ -191,6 +224,38 @@ function DeleteVolumes({ rows, onClose }: { rows: readonly Used[]; onClose: () =
   );
 }
 
+const hostsToBind = (): readonly Host[] =>
+  (store.value?.rows("hosts") ?? []).filter((host) => host.actions["bindvolume"]);
+
+/** The API refuses a host without the data, and only then is the user asked about an empty start. */
+function BindVolume({ volume, name, onClose }: { volume: Volume; name: string; onClose: () => void }) {
+  const hosts = hostsToBind();
+  const [hostId, setHostId] = useState(volume.hostId ?? volume.foundOn[0] ?? hosts[0]?.id ?? "");
+  const [emptyOn, setEmptyOn] = useState("");
+  const empty = emptyOn === hostId;
+  const url = hosts.find(({ id }) => id === hostId)?.actions["bindvolume"] ?? "";
+  const options = hosts.map((host) => ({
+    value: host.id,
+    label: [volume.hostId, ...volume.foundOn].includes(host.id) ? words.hasCopy(hostNameOf(host)) : hostNameOf(host),
+  }));
+  const act = () => post(url, { name: volume.name, empty });
+  return (
+    <Ask title={words.bindTitle(name)} verb={words.bindVerb} onClose={onClose} act={act} isBad={empty}>
+      {(error) => (
+        <>
+          <Choice label={common.host} value={hostId} onChange={setHostId} options={options} />
+          <p>{words.bindSays}</p>
+          {(empty || (error instanceof ApiError && error.field === "empty")) && (
+            <Flag label={words.empty} value={empty} onChange={(isOn) => setEmptyOn(isOn ? hostId : "")} />
+          )}
+        </>
+      )}
+    </Ask>
+  );
+}
+
+type Task = "backUp" | "restore" | "move" | "bind";
+
 function join(volumes: readonly Volume[], mounts: readonly Mount[]): readonly Used[] {
   const users = Map.groupBy(mounts, (mount) => mount.volumeId);
   return volumes.filter((each) => !each.removed).map((volume) => ({ volume, mounts: users.get(volume.id) ?? [] }));
@@ -204,9 +269,9 @@ const isOfService = (row: Used, serviceId: string): boolean =>
 export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: string }) {
   const [lastEnd, setLastEnd] = useState(0);
   const [chosen, setChosen] = useState<readonly Used[] | null>(null);
-  const [open, setOpen] = useState<{ readonly what: "backUp" | "restore" | "move"; readonly row: Used } | null>(null);
+  const [open, setOpen] = useState<{ readonly what: Task; readonly row: Used } | null>(null);
   // The cluster tells no changes of volumes; they come and go with containers.
-  const versions = [store.value?.rows("containers"), clock.value, chosen, lastEnd];
+  const versions = [store.value?.rows("containers"), clock.value, chosen, lastEnd, open?.what === "bind"];
   const repositories = useLoaded<{ data: BackupRepository[] }>(`${listUrl("backuprepositories")}?removed_null=true`, [
     clock.value,
   ]);
@@ -218,12 +283,14 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
   const unused = rows.filter(({ volume }) => volume.isPrunable && volume.actions["remove"]);
   const itemsOf = (row: Used): readonly RowItem[] => {
     const { volume } = row;
-    const offer = (what: "backUp" | "restore" | "move") => ({
+    const offer = (what: Task) => ({
       label: `${words[what]}…`,
       act: () => setOpen({ what, row }),
     });
-    const hasBackups = repositories.value !== null && !volume.copy && mayCreate("volumeTask");
+    const hasBackups = repositories.value !== null && !volume.copy && volume.hostId && mayCreate("volumeTask");
+    const mayBind = (volume.binding === "unbound" || volume.binding === "released") && hostsToBind().length > 0;
     return [
+      ...(mayBind ? [offer("bind")] : []),
       ...(hasBackups ? [offer("backUp"), offer("restore")] : []),
       ...(mayMove(volume) ? [offer("move")] : []),
       ...(volume.actions["remove"] ? [{ label: `${common.delete}…`, act: () => setChosen([row]), isBad: true }] : []),
@@ -257,7 +324,10 @@ export function Volumes({ hostId, serviceId }: { hostId?: string; serviceId?: st
         onEnd={setLastEnd}
       />
       {asked && open.what === "move" && <MoveVolume {...asked} all={all.map((row) => row.volume)} />}
-      {asked && open.what !== "move" && <VolumeBackups {...asked} what={open.what} repository={repository} />}
+      {asked && open.what === "bind" && <BindVolume {...asked} />}
+      {asked && (open.what === "backUp" || open.what === "restore") && (
+        <VolumeBackups {...asked} what={open.what} repository={repository} />
+      )}
       {chosen && <DeleteVolumes rows={chosen} onClose={() => setChosen(null)} />}
     </>
   );

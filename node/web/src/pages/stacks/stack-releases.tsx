@@ -1,8 +1,8 @@
 /** A stack's releases, with their changes, the log of a failure, and the way back. */
 import { useState } from "preact/hooks";
-import { AbandonData } from "../../parts/abandon-data.tsx";
 import { ApiError, post } from "../../api/client.ts";
 import type { Environment, Release } from "../../api/types.ts";
+import { AbandonData } from "../../parts/abandon-data.tsx";
 import { Problem } from "../../parts/action.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { Flag } from "../../parts/inputs.tsx";
