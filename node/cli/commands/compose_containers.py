@@ -147,7 +147,7 @@ def _deletable_volumes(deployment: Deployment, names: Sequence[str]) -> Iterator
     for each in list_volumes(stack.session):
         users = {user["id"] for user in each.row["usedBy"]}
         name = project.aliases.get(each.row["name"], each.row["name"])
-        if each.row["externalId"] and (name in own or (name is None and users & leaving)):
+        if each.row["externalId"] and (name in own or (each.row["name"] is None and users & leaving)):
             if users <= leaving:
                 yield each
             else:

@@ -136,6 +136,10 @@ def _as_cli_errors(job: DeployJob) -> Iterator[None]:
     except NotConfirmed as error:
         advice = f"answer it once in a clone, with the same variables: `node compose -p {job.stack} up -d --build`"
         raise CliError(error.message, "nobody attends a deployment from git", advice) from None
+    except CliError as error:
+        if error.try_ and "--abandon-data" in error.try_:
+            error.try_ += f" to `node compose -p {job.stack} up -d --build` in a clone, with the same variables"
+        raise
     except OSError as error:
         raise CliError(f"cannot read {error.filename}: {error.strerror}") from None
 
