@@ -142,11 +142,10 @@ def test_clone_by_a_one_off_or_an_upgrade_does_not_start(database: Database) -> 
     database.compose("up -d", db=SERVER, other=SERVER | {"command": "sleep 600", "stop_signal": "KILL"})
     assert database.servers() == ["db", "other"]
     database.wait_ready(database.home())
-    for words in ("run db", "run db postgres", "run -d db postgres", "run -e A=1 db postgres -p 5433"):
-        assert_refused_as_twin(database.compose(words, db=SERVER))
-    # Nothing in these commands names the server, as with a script.
-    for words in ("run -u postgres db pg_ctl start", "run -T db sh"):
-        assert_refused_as_twin(database.compose(words, db=SERVER))
+    # One-off containers get the data directory read-only, so no server starts there, not even by a script.
+    for words in ("run db", "run db postgres", "run -e A=1 db postgres -p 5433", "run -u postgres db pg_ctl start"):
+        started = database.compose(words.replace("run", "run --rm"), db=SERVER)
+        assert (started.returncode > 0, "read-only" in started.stderr) == (True, True), started.stderr
     assert "template1" in database.compose("run --rm db psql -h db -l", db=SERVER).stdout
     assert_refused_as_twin(database.compose("up -d --upgrade", db=SERVER, other=SERVER))
     create = f"node service create clone/copy {SERVER['image']} -v clone_data:/var/lib/postgresql/data"
@@ -275,24 +274,31 @@ def test_disposable_provider_does_not_cost_an_unrecognised_server_its_rows(datab
     scripted = ["sh", "-c", "program=postgres; exec docker-entrypoint.sh $$program"]
     server = SERVER | {"command": scripted, "volumes": [], "volumes_from": ["files"]}
     files = SERVER | {"command": "sleep 900", "stop_signal": "KILL", "labels": {"corral.move": "always"}}
-    deployed = database.compose("up -d", db=server, files=files)
-    assert (deployed.returncode, "neither kept nor backed up" in deployed.stderr) == (1, True)
-    assert not database.servers()
+    database.compose("up -d", db=server, files=files).check_returncode()
+    database.wait_ready(home := database.home())
+    database.sql(home, "CREATE TABLE rows AS SELECT 1")
+    database.cluster.node("h1", "service", "scale", "disposable/db=0")
+    refused = database.cluster.lab.exec("h1", ["node", "host", "rm", home, "--yes"], check=False)
+    assert "disposable_data" in refused.stderr
+    database.cluster.node("h1", "service", "scale", "disposable/db=1")
+    database.wait_ready(home)
+    assert database.sql(home, "TABLE rows") == "1"
 
 
 @pytest.mark.parametrize("returns", [False, True])
-def test_unlabelled_server_gets_the_copy_that_the_user_chooses(cluster: Cluster, returns: bool) -> None:
+def test_unlabelled_server_keeps_the_copy_in_use_unless_the_user_binds_another(cluster: Cluster, returns: bool) -> None:
     database = Database(cluster, stack := "returning" if returns else "staying")
-    server = SERVER | {"volumes": [*SERVER["volumes"], "/run/postgresql"]} if returns else SERVER
-    disposable = server | {"labels": {"corral.move": "always"}}
+    server, disposable = SERVER, SERVER | {"labels": {"corral.move": "always"}}
     for host, config in (("h2", server), ("h2", disposable), ("h3", disposable)):
         database.compose(f"up -d --on {host}", db=config).check_returncode()
         database.wait_ready(host)
         database.sql(host, f"CREATE TABLE IF NOT EXISTS rows AS SELECT '{host}'")
-    asked = database.compose("up -d --anywhere", db=server)
-    assert (asked.returncode, database.home(), f"{stack}_data on h2" in asked.stderr) == (1, "h3", True), asked.stderr
-    chosen, where = ("h2", "--on h2") if returns else ("h3", "--anywhere")
-    database.compose(f"up -d {where} --abandon-data", db=server).check_returncode()
+    database.compose("up -d --anywhere", db=server).check_returncode()
+    assert database.home() == "h3"
+    chosen = "h2" if returns else "h3"
+    cluster.node("h1", "service", "stop", f"{stack}/db")
+    cluster.node("h1", "volume", "bind", f"{stack}_data", chosen)
+    cluster.node("h1", "service", "start", f"{stack}/db")
     for scale in (0, 1):
         cluster.node("h1", "service", "scale", f"{stack}/db={scale}")
     database.wait_ready(chosen)
@@ -309,7 +315,7 @@ def test_visitor_or_agent_does_not_lead_the_database_to_an_empty_copy(cluster: C
     database.sql(home, "CREATE TABLE rows AS SELECT 1")
     run = ["node", "run", "--rm", "--host", "h2" if home == "h3" else "h3", "-v", "visitor_data:/data"]
     refused = cluster.lab.exec("h1", [*run, "postgres:17-alpine", "true"], check=False)
-    assert f"visitor_data is on {home}" in refused.stderr
+    assert f"let it run on {home}" in refused.stderr
     database.compose("up -d", db=SERVER, agent=agent | {"deploy": {"mode": "global"}}).check_returncode()
     cluster.node("h1", "service", "scale", "visitor/db=0")
     cluster.lab.exec("h1", [*run, "--label", "corral.volumes=per-host", "postgres:17-alpine", "true"])
@@ -318,9 +324,7 @@ def test_visitor_or_agent_does_not_lead_the_database_to_an_empty_copy(cluster: C
     database.wait_ready(database.home())
     assert database.sql(database.home(), "TABLE rows") == "1"
     database.compose("down --yes", db=SERVER).check_returncode()
-    undecided = database.compose("up -d --wait-timeout 20", db=SERVER)
-    assert (undecided.returncode > 0, "several copies" in undecided.stderr) == (True, True), undecided.stderr
-    database.compose(f"up -d --on {home}", db=SERVER).check_returncode()
+    database.compose("up -d", db=SERVER).check_returncode()
     database.wait_ready(home)
     assert database.sql(home, "TABLE rows") == "1"
 
@@ -331,7 +335,9 @@ def test_global_database_waits_for_the_host_with_its_data(cluster: Cluster, data
         return database.compose("up -d --wait-timeout 25", db=SERVER | {"deploy": placement})
 
     def assert_waits(result: subprocess.CompletedProcess[str]) -> None:
-        assert (result.returncode > 0, "global_data is on h2" in result.stderr) == (True, True), result.stderr
+        assert (result.returncode > 0, "global_data" in result.stderr, "h2" in result.stderr) == (True,) * 3, (
+            result.stderr
+        )
         assert "global_data" not in cluster.lab.exec("h3", ["docker", "volume", "ls"]).stdout
 
     deploy("node.hostname==h2").check_returncode()
@@ -367,7 +373,8 @@ def test_successor_of_a_stopped_database_does_not_start_on_a_stray_copy(cluster:
     cluster.lab.cut("h2")
     try:
         eventually(lambda: "reconnecting" in cluster.node("h1", "host", "ls"), "h2 is down")
-        assert "no answer from h2" in database.compose("up -d", db=everywhere).stderr
+        assert "no answer from h2" in database.compose("up -d --wait-timeout 10", db=everywhere).stderr
+        database.compose("down --yes", db=everywhere).check_returncode()
     finally:
         cluster.lab.heal()
     eventually(lambda: database.compose("up -d --on h2", db=SERVER).returncode == 0, "h2 answers again", step=2)
@@ -380,13 +387,33 @@ def test_copied_folder_becomes_the_home_by_the_steps_of_the_guide(cluster: Clust
     database.compose("up -d --on h2", db=server).check_returncode()
     database.wait_ready("h2")
     database.sql("h2", "CREATE TABLE rows AS SELECT 1")
-    database.compose("down --yes", db=server).check_returncode()
+    database.compose("up -d --anywhere", db=server).check_returncode()
+    database.compose("stop", db=server).check_returncode()
     archive = lab.exec("h2", ["sh", "-c", "tar czC /var/lib copied | base64"]).stdout
     lab.exec("h3", ["sh", "-c", "base64 -d | tar xzC /var/lib"], input=archive)
-    cluster.node("h1", "volume", "rm", "h2:/var/lib/copied", "--yes")
-    database.compose("up -d --on h3", db=server).check_returncode()
+    cluster.node("h1", "volume", "bind", "/var/lib/copied", "h3")
+    database.compose("start", db=server).check_returncode()
     database.wait_ready("h3")
     assert database.sql("h3", "TABLE rows") == "1"
+
+
+def test_unmounted_disk_starts_no_empty_database_and_gets_no_backup(cluster: Cluster, database: Database) -> None:
+    server, lab = SERVER | {"volumes": ["/var/lib/disk/pg:/var/lib/postgresql/data"]}, cluster.lab
+    mount = "mkdir -p /var/lib/platter /var/lib/disk; mount --bind /var/lib/platter /var/lib/disk"
+    lab.exec("h2", ["sh", "-ec", mount])
+    database.compose("up -d --on h2", db=server).check_returncode()
+    database.wait_ready("h2")
+    database.sql("h2", "CREATE TABLE rows AS SELECT 1")
+    database.compose("stop", db=server).check_returncode()
+    lab.exec("h2", ["umount", "/var/lib/disk"])
+    started = database.compose("start", db=server)
+    saved = lab.exec("h1", ["node", "volume", "backup", "/var/lib/disk/pg"], check=False, timeout=60)
+    assert [(each.returncode, "data is missing" in each.stderr) for each in (started, saved)] == [(1, True)] * 2
+    eventually(lambda: "data is missing" in cluster.node("h1", "problems", check=False), "it is a problem")
+    assert lab.exec("h2", ["ls", "-A", "/var/lib/disk"]).stdout == ""
+    lab.exec("h2", ["sh", "-ec", mount])
+    database.wait_ready("h2")
+    assert database.sql("h2", "TABLE rows") == "1"
 
 
 def test_helper_does_not_make_a_live_backup_of_the_database(cluster: Cluster, database: Database) -> None:

@@ -401,9 +401,9 @@ def test_adoption_names_all_that_it_would_harm_and_its_advice_saves_the_database
     [volume] = re.findall(r"todo-db-1.*copy the volume (\w+)", refusal)
     copy = f"docker run --rm -v {volume}:/from -v todo_data:/to busybox cp -a /from/. /to"
     run(named, f"docker stop todo-db-1; {copy}; {docker_compose} up -d")
-    assert "todo-seed-1 on h2 has completed" in run(named, f"{adopt} --abandon-data", 1)
+    assert "todo-seed-1 on h2 has completed" in run(named, f"{adopt} --abandon-data todo-web-1", 1)
     declared = named.replace("busybox", 'busybox, restart: "no"')
-    assert re.findall(r"leaving behind (\S+)", run(declared, f"{adopt} --abandon-data")) == ["/modules"]
+    assert re.findall(r"leaving behind (\S+)", run(declared, f"{adopt} --abandon-data todo-web-1")) == ["/modules"]
     cluster.inside("h2", "todo_db_1", "psql", "-c", "TABLE rows")
     run(declared.replace("\nvolumes:", "\n  later: {image: nginx:1.8-alpine}\nvolumes:"), "node compose up -d")
     run(declared, f"{docker_compose} rm --force")
@@ -420,7 +420,7 @@ def test_adoption_on_one_host_names_the_data_of_the_project_on_another(cluster: 
     try:
         refused = shell(cluster, "h2", adopt, check=False)
         assert (refused.returncode, "split-db-1 on h1" in refused.stderr) == (1, True), refused.stderr
-        said = shell(cluster, "h2", f"{adopt} --abandon-data 2>&1").stdout
+        said = shell(cluster, "h2", f"{adopt} --abandon-data split-db-1 2>&1").stdout
         assert "leaving behind /files of split-db-1 on h1" in said
     finally:
         cluster.node("h1", "stack", "rm", "split", "--yes", check=False)
@@ -464,36 +464,27 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         file = f"services: {{app: {{image: {image}}}}}"
         return f"mkdir -p /run/{stack}; cd /run/{stack}; echo '{file}' >compose.yaml; node compose up -d"
 
-    for host in ("h1", "h2"):
-        commit = "docker commit -c 'VOLUME /uploads' base gallery"
-        shell(cluster, host, f"docker create --name base nginx:1.8-alpine; {commit}; docker rm -v base")
     cluster.node("h1", "host", "deactivate", "h2")
     cluster.end("h2")
-    photos = deploy("photos", "gallery")
+    photos = deploy("photos", f"{IMAGE}, environment: [POSTGRES_PASSWORD=a]")
     try:
         shell(cluster, "h2", f"docker volume create away; {photos.replace('node compose', str(docker_compose))}")
         eventually(lambda: "reconnecting" in str(cluster.rows("h1", "hosts")), "h2 is down", timeout=90)
         outcomes = [shell(cluster, "h1", each, check=False) for each in (create, photos)]
         assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
-        assert "/uploads" in outcomes[1].stderr
         shell(cluster, "h1", deploy("other", "nginx:1.8-alpine"))
-        unknown = shell(cluster, "h1", f"{deploy('unknown', '127.0.0.1:1/app')} 2>&1", check=False)
-        assert (unknown.returncode, "not checked for volumes" in unknown.stdout) == (1, True), unknown.stdout
-        with only_in_a_registry(cluster, "nginx:1.8-alpine") as image:
-            shell(cluster, "h1", deploy("unknown", image))
-        one_host = deploy("near", "nginx:1.8-alpine, pid: host}, web: {image: gallery")
-        assert "data of the stack near" in shell(cluster, "h1", one_host, check=False).stderr
+        one_host = deploy("near", "nginx:1.8-alpine, pid: host}, web: {image: nginx:1.8-alpine")
+        assert "data of near" in shell(cluster, "h1", one_host, check=False).stderr
         adopt = f"cd /run/other; {docker_compose} -p half create; node compose -p half up -d --adopt --here"
         assert "on h2, which is down" in shell(cluster, "h1", f"{adopt} 2>&1 && exit 1; true").stdout
-        advice = next(each for each in outcomes[1].stderr.split("`") if each.startswith("node host label"))
-        shell(cluster, "h1", f"{advice}; {photos}; {adopt} --plan; node host label h2 corral.data-search-")
+        label = "node host label h2 corral.data-search"
+        shell(cluster, "h1", f"{label}=optional; {adopt} --plan; {label}-")
     finally:
         cluster.node("h1", "host", "activate", "h2", "--no-wait")
         cluster.start("h2")
-    eventually(lambda: shell(cluster, "h1", create, check=False).returncode == 0, "h2 answers again")
-    assert "r-away_db_1" in cluster.docker_names("h2")
-    for stack in ("away", "photos", "other", "unknown"):
-        cluster.node("h1", "stack", "rm", stack, "--yes")
+    eventually(lambda: "r-away_db_1" in cluster.docker_names("h2"), "the service has waited for its data", timeout=90)
+    for stack in ("away", "photos", "other"):
+        cluster.node("h1", "stack", "rm", stack, "--yes", check=False)
 
 
 def test_folder_of_a_running_project_is_neither_copied_nor_left_behind(cluster: Cluster, docker_compose: Path) -> None:

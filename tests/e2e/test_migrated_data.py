@@ -70,8 +70,9 @@ def test_stopped_database_whose_record_was_erased_does_not_start_empty(installed
     removal = installed.cluster.lab.exec("h1", [CORRAL, "host", "rm", home, "--force", "--yes"], check=False)
     assert "older_data (older/db)" in removal.stderr
     if (scaled := database.compose("scale db=1 --wait-timeout 20", db=SERVER)).returncode != 0:
-        assert "one of several copies of older_data" in scaled.stderr
-        database.compose(f"up -d --on {home}", db=SERVER | {"scale": 1}).check_returncode()
+        assert "`node volume bind older_data HOST`" in scaled.stderr
+        installed.cluster.node("h1", "volume", "bind", "older_data", home)
+        database.wait_ready(home)
     assert (database.home(), has_row(database, home)) == (home, True)
 
 
@@ -85,8 +86,8 @@ def test_inherited_and_untracked_data_stay_where_they_are(installed: Installed) 
     untracked, home = fill(installed, "untracked", db=server)
     upgrade(installed)
 
-    problems = cluster.node("h1", "problems", "--json", check=False)
-    assert ("heir/db/files is suspended" in problems, "add the mount /var/lib/pg:/host/pg" in problems) == (True, True)
+    listed = cluster.node("h1", "volume", "ls")
+    assert ("heir_data" in listed, "/var/lib/pg" in listed) == (True, True), listed
     for host in {heir_home, home}:
         cluster.node("h1", "host", "drain", host, check=False, timeout=200)
         cluster.node("h1", "host", "activate", host)

@@ -223,7 +223,7 @@ class VolumeBinder:
         if self._is_in_doubt(answers) and unit.mode == "follow" and not unit.is_pinned:
             return self._several(name, answers.found_host_ids)
         if answers.lookalike and not self._kept(name):
-            advice = f"to use that, declare the volume by its `name`; `node volume bind {name} HOST --empty` does not"
+            advice = f"to use it, declare `name: {answers.lookalike}`; otherwise `node volume bind {name} HOST --empty`"
             return _wait(f"{_title(name)} would start empty, but a host has {answers.lookalike}", advice)
         return None
 

@@ -15,6 +15,8 @@ from trio.testing import MockClock
 from node.api.derived.drains import awaited_host_report
 from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus
+from node.capabilities.volumes.inventory import VolumeInventory
+from node.capabilities.volumes.search import VolumeSearch
 from node.commands import (
     Batch,
     CreateContainer,
@@ -42,6 +44,7 @@ from node.ports import ComposeContainer, ContainerSpec, EngineContainer, EngineE
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.consensus import ME, leading_alone, now_ms
+from tests.fakes.peers import EmptyHostsLink
 from tests.fakes.states import launch
 from tests.sim.cluster_parts import SimDisk
 
@@ -153,6 +156,11 @@ async def one_host(
         agent = Agent(ME, consensus, engine, ready=ready, now_ms=now_ms, counters=counters, is_fenced=is_fenced)
         consensus.listen(lambda state, changes: loop.wakeup.set())
         consensus.listen(lambda state, changes: agent.wakeup.set())
+        inventory = VolumeInventory(consensus, engine, link := EmptyHostsLink(ME))
+        link.serve(inventory.part)
+        search = VolumeSearch(consensus, inventory).part
+        consensus.listen(lambda state, changes: search.wake())
+        await nursery.start(search.run)
         await nursery.start(loop.run)
         await nursery.start(agent.run)
         yield OneHost(consensus, engine, agent)

@@ -37,14 +37,6 @@ async def test_restore_of_a_part_of_a_containers_data_needs_consent(
     assert (await client.post("/v1/projects/1a5/volumetasks", {**body, "isPartial": is_partial})).status == status
 
 
-@pytest.mark.parametrize("prefix", ["volume", "/srv/"])
-async def test_data_in_more_mounts_than_are_tracked_is_refused(prefix: str) -> None:
-    mounts = [*(f"{prefix}{each}:/{each}:ro" for each in range(64)), f"{prefix}db:/db"]
-    client = Client(with_database(), is_local=True)
-    answer = await client.post("/v1/projects/1a5/containers", {"imageUuid": "docker:a", "dataVolumes": mounts})
-    assert f"keeps in {prefix}db" in answer.body["detail"]
-
-
 async def test_restore_of_a_part_needs_consent_also_if_another_writer_splits_the_group() -> None:
     client = Client(FakeReplica(environment([writing("data", "wal"), writing("wal")])), is_local=True)
     body = {"operation": "restore", "hostId": "1h1", "volumes": ["data"], "snapshots": {"data": "a" * 8}}

@@ -66,7 +66,9 @@ def test_advice_ends_with_giving_the_data_up() -> None:
 
 @pytest.mark.parametrize("is_disposable", [False, True])
 def test_anonymous_volume_that_is_taken_over_must_exist(is_disposable: bool) -> None:
-    state = using(volume(ANONYMOUS, kind="anonymous", is_disposable=is_disposable), data_volumes=("/data",))
+    state = using(
+        volume(ANONYMOUS, kind="anonymous", content="data", is_disposable=is_disposable), data_volumes=("/data",)
+    )
     state = replace(state, containers={1: replace(state.containers[1], anonymous_volumes={"/data": ANONYMOUS})})
     assert required_names(state) == ([] if is_disposable else [ANONYMOUS])
     assert len(required_on_host(state, 1, [ANONYMOUS])) == (0 if is_disposable else 1)

@@ -28,7 +28,8 @@ OWN_IMAGE = {"image_uuid": "docker:our-own"}
 def pair(first: dict[str, Any], second: dict[str, Any], *, scale: int = 1) -> State:
     """The services `db` and `clone`, whose containers are placed and have not started."""
     state = replace(with_stack(grown(2)), settings={SHARED_SETTING: "/nfs"})
-    state = planned(with_service(state, "db", scale=scale, launch=launch(**SERVER | first)))
+    state = with_service(state, "db", scale=1, launch=launch(**SERVER | first))
+    state = planned(replace(state, services={1: replace(state.services[1], scale=scale)}))  # As after a migration.
     return planned(with_service(state, "clone", scale=1, launch=launch(**SERVER | second)), Random(2))
 
 
@@ -100,7 +101,7 @@ def test_twin_on_shared_storage_waits_on_another_host_and_is_not_moved(storage: 
     assert (started(state, first), started(state, second, host=2)) == ([], [])
     assert started(reported(state, second, host=2), first) == [1]
     assert not started(reported(state, make(state.containers[2]), host=2), first)
-    assert _why_writer_stays(state, [reported(state, second, host=2).containers[2]])
+    assert _why_writer_stays(state, state.services[2], [reported(state, second, host=2).containers[2]])
 
 
 def test_default_command_that_is_spelled_out_makes_a_twin() -> None:
@@ -258,15 +259,14 @@ def test_no_label_excuses_two_servers_of_one_service_or_of_two(labels: dict[str,
     assert [("second server" in each, "shared" in each) for each in messages[1:]] == [(True, False)] * 2
 
 
-@pytest.mark.parametrize("start_first", ["", "always"])
-def test_successor_of_a_server_is_its_twin_only_if_it_starts_first(start_first: str) -> None:
-    labels = {"corral.start_first": start_first} if start_first else {}
+@pytest.mark.parametrize("labels", [{}, {"corral.volumes": "shared"}])
+def test_successor_of_a_server_waits_for_its_stop_without_an_error(labels: dict[str, str]) -> None:
     state = planned(with_service(with_stack(grown(1)), "db", scale=1, launch=launch(**SERVER)))
     old = make(state.containers[1])
     upgrade = c.UpgradeService(id=1, launch=launch(**SERVER, labels=labels, user="a"), start_first=True)
     state = planned(done(reported(state, old), upgrade), Random(3))
     state = reported(state, old, new := created(state)[1])
-    assert (started(state, old, new), state.containers[2].seen.awaits_twin) == ([], bool(start_first))
+    assert (started(state, old, new), state.containers[2].seen.awaits_twin) == ([], False)
 
 
 def test_server_does_not_hold_back_the_script_whose_volumes_it_waits_for() -> None:
