@@ -105,6 +105,32 @@ def test_volume_moves_after_its_plan_and_replaces_a_copy_only_by_name(page: Page
 
 
 @pytest.mark.tier(2)
+def test_released_volume_shows_its_alias_and_is_bound_to_an_empty_host_only_with_consent(
+    page: Page, cluster: LightCluster
+) -> None:
+    node = cluster.nodes[0]
+    service = run_service(node, "ledger")
+    [volume] = [each for each in node.ask("GET", f"{PROJECT}/volumes").body["data"] if each["name"] == "ledger"]
+    node.ask("POST", f"{PROJECT}/volumes/{volume['id']}?action=rename", {"name": "books"})
+    strategy = {"launchConfig": {"imageUuid": "docker:redis"}, "abandonData": ["books"], "intervalMillis": 100}
+    node.ask("POST", f"{PROJECT}/services/{service}?action=upgrade", {"inServiceStrategy": strategy})
+    wait_state(node, f"services/{service}", "upgraded")
+    node.ask("POST", f"{PROJECT}/services/{service}?action=finishupgrade", {})
+    wait_state(node, f"services/{service}", "active")
+    page.goto(address_of(node, "/env/1a5/infra/volumes?filter=books"))
+    expect(page.get_by_role("row", name="released")).to_contain_text("books in Docker: ledger")
+    choose(page, "books", "Use the copy on")
+    form, other = page.get_by_role("dialog"), "1h2" if volume["hostId"] == "1h1" else "1h1"
+    form.get_by_role("combobox").select_option(other)
+    form.get_by_role("button", name="Use this copy").click()
+    expect(form).to_contain_text("would start empty")
+    form.get_by_label("Start without data on this host").check()
+    form.get_by_role("button", name="Use this copy").click()
+    expect(form).to_have_count(0)
+    rows = node.ask("GET", f"{PROJECT}/volumes?name=ledger").body["data"]
+    assert [each["hostId"] for each in rows if each["binding"] == "bound"] == [other]
+
+
 def test_backup_of_a_volume_is_followed_and_a_restore_asks_for_its_name(
     page: Page, cluster: LightCluster, tmp_path: Path
 ) -> None:

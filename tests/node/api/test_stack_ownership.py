@@ -8,6 +8,7 @@ from node import commands as c
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.state_machine import StateMachine
 from node.model import Confinement, ImageBuild
+from node.state.resources.volume_users import blank_volume
 from tests.fakes.states import launch
 from tests.node.api.client import make_service
 from tests.node.api.test_key_limits import use_new_key
@@ -84,8 +85,9 @@ async def test_key_adds_what_nobody_else_has(site, body):
     ("name", "user", "status"), [("shop_old", "db", 403), ("old", "mail", 201), ("old", "", 403), ("shop_old", "", 201)]
 )
 async def test_kept_volume_belongs_to_the_stack_that_has_left_it(site, name, user, status):
-    host = replace(site.start.hosts[1], volumes=((name, site.number(user) if user else 0),))
-    site.world.replica.restore(replace(site.start, hosts={**site.start.hosts, 1: host}))
+    kept = blank_volume(900, site.start.hosts[1].environment_id, name, 1, 0)
+    kept = replace(kept, service_ids=(site.number(user),) if user else ())
+    site.world.replica.restore(replace(site.start, volumes={**site.start.volumes, 900: kept}))
     assert (await create(site, volume(name))).status == status
 
 
