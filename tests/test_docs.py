@@ -59,7 +59,9 @@ def words_of(text: str) -> list[str]:
 def is_ours(word: str) -> bool:
     """Whether a word names something in this repository."""
     first = word.partition("/")[0]
-    return bool(NAMED_FILE.fullmatch(word)) or ("/" in word and first not in ("", ".", "dist") and (ROOT / first).is_dir())
+    return bool(NAMED_FILE.fullmatch(word)) or (
+        "/" in word and first not in ("", ".", "dist") and (ROOT / first).is_dir()
+    )
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
