@@ -48,6 +48,7 @@ from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.contents import ContentWatch
 from node.capabilities.volumes.inventory import VolumeInventory
 from node.capabilities.volumes.mover import VolumeMover
+from node.capabilities.volumes.search import VolumeSearch
 from node.commands import (
     AddCatalogSource,
     AdmitPerson,
@@ -344,6 +345,20 @@ async def written_volume_is_reported(folder: Path) -> None:
         await strike(fault)
         engine.volumes["db"].add("row")
         await until(lambda: replica.state.volumes[1].content == "data")
+
+
+async def hosts_are_asked_for_a_volume(folder: Path) -> None:
+    async def find(hosts: Sequence[Any], names: set[str]) -> dict[int, dict[str, EngineVolume]]:
+        return {host.id: {"db": EngineVolume("db", is_own=False)} for host in hosts}
+
+    fault = Fault()
+    async with leading_alone() as consensus:
+        search = VolumeSearch(consensus, fault.within(SimpleNamespace(find=find), "find"))
+        stack, config = (await consensus.submit(STACK)).id, launch(data_volumes=("db:/data",))
+        await consensus.submit(CreateService(uuid="db", stack_id=stack, name="db", launch=config, start_on_create=True))
+        fault.is_armed = True
+        async with supervised("volume search", search.run):
+            await until(lambda: [row.found_host_ids for row in consensus.state.volumes.values()] == [(1,)])
 
 
 async def usage_is_kept(folder: Path) -> None:
@@ -972,6 +987,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "local images": local_images_are_looked_at,
     "volumes": volumes_are_measured,
     "volume contents": written_volume_is_reported,
+    "volume search": hosts_are_asked_for_a_volume,
     "volume mover": rest_of_a_move_is_deleted,
     "state backups": backup_is_made,
     "restored hosts": host_of_a_backup_learns_where_its_leader_is,

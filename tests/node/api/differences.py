@@ -144,6 +144,11 @@ DIFFERENCES = (
         r"|host field extra volumeMoves|volume field extra copy",
         "volumes move to other hosts",
     ),
+    (
+        r"type volume(Binding|Renaming)|host actions extra bindvolume|volume actions extra rename"
+        r"|volume field extra (alias|binding|foundOn|isWritten)",
+        "containers go to the copy of a volume that is bound",
+    ),
     (r"project field extra kubernetes(Version|ImagePrefix)", "Rancher's release fixes the version of Kubernetes"),
     (
         r"(host|project) field extra orchestration",

@@ -97,6 +97,8 @@ SAMPLES: dict[str, Any] = {
     "secretReferences": ["in-1a5"],
     "securityOpt": ["no-new-privileges"],
     "setProjectMembersInput.members": [{"externalId": "1a1", "role": "owner"}],
+    "volumeBinding.empty": True,
+    "volumeBinding.name": "files",
     "volumeTask.operation": "restore",
     "volumeTask.snapshots": {"sample": "4f2a9c1e"},
     "volumeTask.volumes": ["sample"],
@@ -130,6 +132,7 @@ NEEDED: Mapping[str, tuple[str, ...]] = {
     "service": ("launchConfig",),
     "serviceUpgrade": ("inServiceStrategy",),
     "setting": ("name", "value"),
+    "volumeBinding": ("empty",),
     "volumeTask": ("snapshots",),
     "stateBackupInput": ("recipient",),
 }

@@ -244,7 +244,7 @@ def beyond_the_boundary(state: State) -> list[Any]:
         state.cluster,
         [row for table in tables for row in table.values() if getattr(row, "environment_id", None) == 7],
         [replace(row, name="", description=None) if row.id == 5 else row for row in state.environments.values()],
-        [replace(row, volumes=(), anonymous_volumes=()) for row in state.hosts.values()],
+        [*state.hosts.values()],
         [(row.id, row.kind) for row in state.accounts.values() if row.kind != "user"],
         [(row.location, row.secret) for row in state.backup_repositories.values()],
         [each for row in state.volume_tasks.values() for each in row.volumes if each.name in ("/opt", "jobs", "alone")],

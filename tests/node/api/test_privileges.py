@@ -8,6 +8,7 @@ import pytest
 from node.commands import PlaceContainer, Placement
 from node.model import DeviceRequest, LaunchConfig, Ulimit, VolumeOptions
 from node.state.rules.privileges import host_privileges
+from tests.fakes.states import searches
 from tests.node.api.resources.test_methods import report
 from tests.node.api.world import Caller, World
 from tests.node.capabilities.metadata.test_server import KEY_LABELS
@@ -109,6 +110,8 @@ def run(world: World, number: int) -> None:
     """Create a container on the environment's host."""
     is_managed = world.replica.state.containers[number].launch.network_mode == "managed"
     placement = Placement(host_id=1, address="10.42.0.99" if is_managed else None)
+    for search in searches(world.replica.state):
+        world.replica.apply(search)
     world.replica.apply(PlaceContainer(id=number, placement=placement, why=""))
     report(world.replica, number, status="running", starts=1, external_id="x")
 

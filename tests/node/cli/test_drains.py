@@ -25,7 +25,7 @@ def test_drained_host_names_what_still_runs_there_and_why(typed: Typed) -> None:
     assert drained.code == 0
     assert drained.out == "drained h2\n"
     assert "2 containers still run on h2:" in drained.err
-    assert "shop_db_2: it has data there in db;" in drained.err
+    assert "shop_db_2: it has data there in db\n" in drained.err
     assert "box: it belongs to no service" in drained.err
     assert "`node host activate h2`" in drained.err
     assert "`node host drain h2 --with-data`" in drained.err

@@ -80,6 +80,16 @@ def test_copy_of_a_volume_that_is_at_home_elsewhere_is_outdated_and_goes_only_by
     assert [db("volume", "rm", f"{host}:rows", "--yes").code for host in ("h2", "h1")] == [1, 0]
 
 
+def test_host_without_the_data_is_bound_only_with_empty(db: Typed, served: Served) -> None:
+    assert db("service", "stop", "shop/db").code == 0
+    refused = db("volume", "bind", "data", "h2")
+    assert (refused.code, "h2 has no data in data" in refused.err, "--empty" in refused.err) == (1, True, True)
+    assert db("volume", "bind", "data", "h2", "--empty").code == 0
+    assert db("service", "start", "shop/db").code == 0
+    assert [row.host_id for row in served.replica.state.containers.values() if row.removed is None] == [2]
+    assert [row.host_id for row in served.replica.state.volumes.values() if row.state == "released"] == [1]
+
+
 def test_prune_takes_only_what_corral_has_made(db: Typed, served: Served) -> None:
     assert db("service", "rm", "shop/db", "--yes").code == 0
     made = {"data": False, "foreign": False, "cache": True}

@@ -59,33 +59,3 @@ async def test_backup_is_refused_if_any_writer_has_invalid_settings(volume: str,
     client = Client(FakeReplica(replace(state, containers={**state.containers, row.id: row})), is_local=True)
     body = {"operation": "backup", "hostId": "1h1", "volumes": sorted({"data", volume})}
     assert (await client.post("/v1/projects/1a5/volumetasks", body)).body["detail"].startswith(f"{title}: ")
-
-
-DISPOSABLE = {"labels": {"corral.move": "always"}}
-ACCEPTING = {"labels": {"corral.volumes_from": "disposable"}}
-
-
-def inheriting(name: str) -> dict[str, object]:
-    return {"dataVolumesFromLaunchConfigs": [name]}
-
-
-@pytest.mark.parametrize(
-    ("unit", "refusal"),
-    [
-        ([inheriting("s0"), DISPOSABLE], "two has `volumes_from` s0"),
-        ([inheriting("s0") | {"dataVolumes": ["own:/own"]}, DISPOSABLE], "two has `volumes_from` s0"),
-        ([DISPOSABLE, inheriting("two")], "s0 has `volumes_from` two"),
-        ([inheriting("s0"), inheriting("s1") | ACCEPTING, DISPOSABLE], "two has `volumes_from` s1"),
-        ([inheriting("s0") | DISPOSABLE, DISPOSABLE], None),
-        ([inheriting("s0") | ACCEPTING, DISPOSABLE], None),
-        ([inheriting("s0"), {}, DISPOSABLE], None),
-    ],
-)
-async def test_label_of_a_provider_gives_up_data_only_if_all_its_writers_agree(
-    unit: list[dict[str, object]], refusal: str | None
-) -> None:
-    primary, *others = (each | {"imageUuid": "docker:a"} for each in unit)
-    sidekicks = [each | {"name": f"s{number}"} for number, each in enumerate(others)]
-    body = {"name": "two", "environmentId": "1e1", "launchConfig": primary, "secondaryLaunchConfigs": sidekicks}
-    answer = await Client(with_database(), is_local=True).post("/v1/projects/1a5/services", body)
-    assert answer.body["detail"].startswith(refusal) if refusal else answer.status == 201

@@ -16,6 +16,7 @@ from node.model import ContainerStatus, HostFacts, PortBinding
 from node.state.rules.published import wanted_ports
 from protocol.ids import NodeId
 from tests.fakes.replica import START, FakeReplica
+from tests.fakes.states import searches
 from tests.node.api.client import BASE, Client, make_service, make_stack
 
 
@@ -48,6 +49,8 @@ def add_container(replica: FakeReplica, service_id: int, host_id: int, number: i
     wanted = next(iter(wanted_ports(replica.state.services[service_id].launch)), None)
     ports = () if wanted is None else (PortBinding(public=wanted.public or public, private=80),)
     placement = Placement(host_id=host_id, address=f"{subnet}.{10 + number}", ports=ports)
+    for search in searches(replica.state):
+        replica.apply(search)
     return replica.apply(
         AddContainer(uuid=f"c-{service_id}-{number}", service_id=service_id, number=number, placement=placement, why="")
     ).id
@@ -170,7 +173,8 @@ async def test_host_shows_what_is_known_and_is_deleted_only_when_inactive() -> N
     assert shown["info"]["memoryInfo"] == {"memTotal": 4096}
     assert shown["physicalHostId"] == "1ph1"
     of_images = {"buildimage", "loadimage", "removeimage"}
-    assert set(shown["actions"]) == {"deactivate", "dockersocket", "evacuate", "planvolumemoves", "update", *of_images}
+    of_data = {"bindvolume", "planvolumemoves"}
+    assert set(shown["actions"]) == {"deactivate", "dockersocket", "evacuate", "update", *of_images, *of_data}
     refused = await client.delete(shown["links"]["self"])
     assert (refused.status, refused.body["code"]) == (405, "Method not allowed")
     assert (await client.post(shown["actions"]["deactivate"])).body["state"] == "inactive"
