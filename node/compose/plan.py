@@ -140,7 +140,9 @@ class PlanEntry:
     warning: str = ""
     """A warning that the service differs from the files and is not being upgraded; otherwise empty."""
     note: str = ""
-    """A note for the user on effects that are not evident from the files."""
+    """A warning about effects that are not evident from the files, and that the user may not want."""
+    remarks: list[str] = field(default_factory=list)
+    """Explanations that ask for no action."""
     abandons_data: Sequence[str] = ()
     """The names of the volumes and paths with data that the upgrade may drop."""
     lifted_restrictions: str = ""
@@ -389,8 +391,7 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
         planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(declared, planned.wanted))))
     if options.is_release and planned.wanted is not None:
         planned.wanted = _with_release_strategy(planned.wanted, running)
-        notes = (planned.note, *_differences_from_compose(planned, planned.wanted.config, running))
-        planned.note = "; ".join(filter(None, notes))
+        planned.remarks += _differences_from_compose(planned, planned.wanted.config, running)
     state = "new" if running is None else running.state
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
     if options.confirm_upgrade and is_upgraded:
@@ -401,7 +402,7 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
 
 
 def _differences_from_compose(planned: PlanEntry, new: ServiceConfig, running: RunningService | None) -> Iterator[str]:
-    """Yield a note for each difference in the table of docs/reference/compose.md that these steps bring about."""
+    """Yield a remark for each difference in the table of docs/reference/compose.md that these steps bring about."""
     if new.has_vip and new.scale > 1 and (running is None or running.service.config.scale <= 1):
         yield f"unlike in Docker Compose, its name has one address for all replicas: tasks.{new.name} lists them"
     if planned.changes_networks and "upgrade" not in planned.steps:
@@ -446,6 +447,7 @@ def _plan_changes(planned: PlanEntry, running: RunningService, wanted: ComposeSe
     planned.wanted = _plan_sharing(planned, old, planned.wanted)
     if "upgrade" in planned.steps:
         planned.note = _note_on_data(planned.name, running, planned.wanted, options)
+        planned.remarks += filter(None, [_why_stops_first(running, planned.wanted, options)])
     for effect, step in _BY_EVERY_UP.items() if options.command == "up" else ():
         if why := _changed(planned.differences, effect):
             planned.steps[step] = why
@@ -483,19 +485,24 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         planned.abandons_data = options.abandon_data
 
 
-def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:
+def _why_stops_first(running: RunningService, wanted: ComposeService, options: PlanOptions) -> str | None:
+    """Return why an upgrade has a gap for the sake of data; None if it has none, or would have one anyway."""
     old, new = running.service.config, wanted.config
-    lost = abbreviate(running.loses(new), MAX_NAMED)
-    before, after = (launches_of(each.launch, each.sidekicks) for each in (old, new))
     is_server = not (runs_once(new.launch) or new.schedule or running.state in STOPPED)
-    would_overlap = wanted.strategy.start_first or (options.is_release and is_server and not wanted.sets_order)
-    order = would_overlap and why_old_stops_first(before, new, running.anonymous_volumes)
-    if order and VOLUMES_LABEL in order and any(map(is_known_server, after)):
-        order = "the old container stops first, as two database servers would corrupt its data"
+    if not (wanted.strategy.start_first or (options.is_release and is_server and not wanted.sets_order)):
+        return None
+    why = why_old_stops_first(launches_of(old.launch, old.sidekicks), new, running.anonymous_volumes)
+    if why and VOLUMES_LABEL in why and any(map(is_known_server, launches_of(new.launch, new.sidekicks))):
+        return "the old container stops first, as two database servers would corrupt its data"
+    return why
+
+
+def _note_on_data(name: str, running: RunningService, wanted: ComposeService, options: PlanOptions) -> str:
+    lost = abbreviate(running.loses(wanted.config), MAX_NAMED)
+    before, after = (launches_of(each.launch, each.sidekicks) for each in (running.service.config, wanted.config))
     has_new_image = name in options.new_builds or [each.image for each in before] != [each.image for each in after]
     stale = _note_on_old_files(after, running.anonymous_volumes) if has_new_image else ""
-    notes = (lost and f"its data in {lost} is left behind", order, stale)
-    return "; ".join(each for each in notes if each)
+    return "; ".join(filter(None, (lost and f"its data in {lost} is left behind", stale)))
 
 
 def _note_on_old_files(launches: Sequence[LaunchConfig], anonymous: Collection[str]) -> str:

@@ -193,7 +193,7 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
     shown = [each for each in plan if each.steps or each.differences]
     colour = is_coloured(sys.stdout, session.settings, session.variables)
     if session.settings.json:
-        keys = ("kind", "name", "steps", "differences", "warning", "note")
+        keys = ("kind", "name", "steps", "differences", "warning", "note", "remarks")
         entries = [{key: getattr(each, key) for key in keys} | {"steps": list(each.steps)} for each in shown]
         click.echo(json.dumps(msgspec.to_builtins(entries), indent=2))
         return bool(shown)
@@ -205,8 +205,8 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
         click.secho(f"{mark} {each.kind} {each.name}{steps and ': '}{steps}", fg=_MARKS[mark], color=colour)
         for one in each.differences:
             click.secho(clean(f"    {one.field}: {render_planned(one.old)} → {render_planned(one.new)}"), color=colour)
-        if each.note:
-            click.echo(clean(f"    {each.note}"))
+        for line in filter(None, (each.note, *each.remarks)):
+            click.echo(clean(f"    {line}"))
     return bool(shown)
 
 
@@ -361,16 +361,17 @@ def create(session: ApiSession, services: tuple[str, ...]) -> None:
     _finish(deployment, choose_services(deployment.project, services))
 
 
-@command.command("start", examples=("node compose start -d", "node compose start web"))
+@command.command("start", examples=("node compose start", "node compose start web"))
 @_services
 @_detach
 @_shared_options
 @pass_session
 def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
-    """Start services that exist, and follow their logs."""
+    """Start services that exist. With files of version 1, then follow their logs, as rancher-compose does."""
     deployment = _load_deployment(session, services)
     deployment.up(deployment.plan(services, PlanOptions("start")))
-    _finish(deployment, choose_services(deployment.project, services), follows=not detach)
+    follows = deployment.project.is_legacy and not detach
+    _finish(deployment, choose_services(deployment.project, services), follows=follows)
 
 
 @command.command("stop", examples=("node compose stop", "node compose stop web"))

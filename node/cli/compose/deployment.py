@@ -166,6 +166,8 @@ class Deployment:
                 self.report.warn(each.warning)
             if each.note:
                 self.report.warn(clean(f"{each.name}: {each.note}"))
+            for remark in each.remarks:
+                self.report.info(f"{each.name}: {remark}")
         for warning in describe_unsaved_data(plan):
             self.report.warn(warning)
 
@@ -560,7 +562,7 @@ def _after_creation(planned: PlanEntry, *, lacks_domains: bool) -> PlanEntry:
     steps = dict(planned.steps)
     if steps.pop("create", None) and lacks_domains and planned.wanted and planned.wanted.config.domains:
         steps["route"] = "the files give it domains"
-    return replace(planned, steps=steps, note="", warning="")
+    return replace(planned, steps=steps, note="", remarks=[], warning="")
 
 
 def _note_drift(plan: Sequence[PlanEntry], releases: Sequence[Json]) -> None:

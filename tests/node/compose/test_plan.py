@@ -225,7 +225,7 @@ def test_plan_says_when_old_containers_stop_first_after_all(keys: str, anonymous
     text = f"db: {{image: a, upgrade_strategy: {{start_first: true}}, {keys}}}"
     stack = RunningStack({"db": running(text).services["db"]._replace(anonymous_volumes=anonymous)})
     (planned,) = plan(text.replace("image: a", "image: b"), stack, UPGRADE)
-    assert (told in planned.note, bool(planned.note)) == (True, bool(told))
+    assert [told in each for each in planned.remarks] == [True] * bool(told)
 
 
 @pytest.mark.parametrize(

@@ -59,11 +59,11 @@ def test_only_the_upgrade_of_a_single_container_ends_the_sharing(old: str, new: 
 
 
 def test_release_says_why_the_old_container_stops_first() -> None:
-    assert "stops first, or both would write to /srv/m" in release(project("image: a"), project("image: b")).note
+    assert "stops first, or both would write to /srv/m" in release(project("image: a"), project("image: b")).remarks[0]
 
 
 def test_database_is_not_advised_to_share() -> None:
     old = project("image: 'postgres:17'").services["web"]
     stack = RunningStack({"web": in_state(old, "active")._replace(anonymous_volumes=("/var/lib/postgresql/data",))})
-    note = plan_project(project("image: 'postgres:17', user: x"), stack, RELEASE)[0].note
+    note = plan_project(project("image: 'postgres:17', user: x"), stack, RELEASE)[0].remarks[0]
     assert ("two database servers" in note, "shared" in note) == (True, False)
