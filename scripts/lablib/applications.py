@@ -92,6 +92,7 @@ RECIPES = {
             layers=(),
             entrypoint=_ENTRYPOINT,
             command=("apache2-foreground",),
+            env={"PHPRC": "/etc/php"},
             ports=("80",),
             volumes=("/var/www/html",),
             workdir="/var/www/html",
