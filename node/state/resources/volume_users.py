@@ -147,14 +147,17 @@ def detach_volumes(txn: Txn, row: Container) -> None:
         elif is_used_by(txn, service, volume):  # Also after a rollback of the upgrade that gave it up.
             _settle(txn, replace(volume, service_ids=tuple(sorted({service.id, *volume.service_ids}))))
         else:
-            _settle(txn, volume, is_given_up=service.id not in volume.service_ids)
+            _settle(txn, volume, is_given_up=service.id not in volume.service_ids and _writes_to(txn, row, volume))
 
 
 def _was_never_used(txn: Txn, last: Container, volume: Volume) -> bool:
-    """Whether a volume was bound for a container that has never started, so that the next one may look again."""
+    """Whether a volume was bound for a container that has never started, so that the next one may look again.
+
+    A host that is down may have started it unseen.
+    """
     is_untouched = volume.created >= last.created and not volume.left_at and volume.content != "data"
     host = txn.table(Host).get(volume.host_id or 0)
-    if not is_untouched or volume.is_disposable or host is None or volume.id in txn.allocations.holders:
+    if not is_untouched or volume.is_disposable or not (host and host.up) or volume.id in txn.allocations.holders:
         return False
     return blocking_claim(host, [volume.name], "removal", txn.table(VolumeTask).values()) is None
 
@@ -162,13 +165,16 @@ def _was_never_used(txn: Txn, last: Container, volume: Volume) -> bool:
 def release_unused(txn: Txn, service: Service) -> None:
     """Take a service off the volumes that it no longer relies on, because of an upgrade with consent or its removal.
 
-    A removed service keeps its named volumes and folders, for a later one.
+    Call it before an upgrade is stored: its consent does not cover what a rollback has left. A removed service keeps
+    its named volumes and folders, for a later one.
     """
+    before = txn.table(Service)[service.id]
     for volume in txn.volumes.of_service(service.id):
-        is_gone = service.removed is not None
-        if volume.kind == "anonymous" if is_gone else not is_used_by(txn, service, volume):
+        is_dropped = is_used_by(txn, before, volume) and not is_used_by(txn, service, volume)
+        if is_dropped if service.removed is None else volume.kind == "anonymous":
             others = tuple(each for each in volume.service_ids if each != service.id)
-            _settle(txn, replace(volume, service_ids=others), is_given_up=volume.state == "bound")
+            is_given_up = volume.state == "bound" and _writes_to(txn, before, volume)
+            _settle(txn, replace(volume, service_ids=others), is_given_up=is_given_up)
 
 
 def is_used_by(txn: Txn, service: Service, volume: Volume) -> bool:
@@ -180,10 +186,13 @@ def is_used_by(txn: Txn, service: Service, volume: Volume) -> bool:
 
 
 def _relies_on(txn: Txn, row: Container, volume: Volume) -> bool:
-    is_reader = volume.kind == "folder" and not any(
-        need.name == volume.name and need.writes for need in VolumeUnit.of(txn.view(), row).needs
-    )
-    return not may_lose_data(row.launch) and not is_reader
+    return not may_lose_data(row.launch) and (volume.kind != "folder" or _writes_to(txn, row, volume))
+
+
+def _writes_to(txn: Txn, user: Service | Container, volume: Volume) -> bool:
+    """Only a writer is asked for consent, and so can give a volume up."""
+    needs = VolumeUnit.of(txn.view(), user).needs
+    return volume.kind == "anonymous" or any(need.name == volume.name and need.writes for need in needs)
 
 
 def _settle(txn: Txn, volume: Volume, *, is_given_up: bool = False) -> None:

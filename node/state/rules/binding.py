@@ -120,7 +120,8 @@ class VolumeBinder:
             case "follow":
                 return self._follow(need.name, own, found, replaced_on)
             case "per-host":
-                return [self._spread(need, own, found)]
+                is_new = not (found or self._kept(need.name))
+                return [self._spread(need, own, found), self._nearby(need.name) if is_new else None]
             case "global":
                 return [self._stay_with(_title(need.name), own) if own else self._reach_all(need.name, found)]
             case "request":
@@ -129,7 +130,7 @@ class VolumeBinder:
     def _follow(
         self, name: str, own: list[Volume], found: frozenset[int], replaced_on: int | None
     ) -> list[Restriction | None]:
-        """Go to the only copy. A new folder goes where one above or below it is written to, or else read."""
+        """Go to the only copy, and to the folders above and below it."""
         if len(own) > self.unit.replicas:
             own = [row for row in own if self._is_occupied(row)] or own
         if own and len(own) <= self.unit.replicas:
@@ -141,11 +142,9 @@ class VolumeBinder:
         copies = found | _hosts(separate)
         are_empty = not separate and answers is not None and answers.content == "none"
         equal = copies if are_empty else self._equal_copies(separate) if found <= _hosts(separate) else None
-        nearby = self._beside_writers(name) if not separate else None
-        if not copies and nearby is None:
-            readers = (row for row in self._overlapping(name) if not row.is_per_host)
-            nearby = self._only(_title(name), _hosts(readers))
-        return [self._only(_title(name), equal) if equal else self._choose(name, copies), nearby]
+        nearby = self._beside_writers(name) if copies else self._nearby(name)
+        chosen = self._only(_title(name), equal) if equal else self._choose(name, copies)
+        return [chosen] if separate and self.unit.is_pinned else [chosen, nearby]
 
     def _equal_copies(self, separate: list[Volume]) -> frozenset[int]:
         """Return those of the running services' separate copies that all of them use, since any of these will do."""
@@ -200,6 +199,11 @@ class VolumeBinder:
         kept = self._kept(name)
         others = [row for row in kept if not (row.number and self._is_separate(row) and self._was_requested(row))]
         return (found - _hosts(kept)) | _hosts(row for row in others if not _is_global_copy(row)) or _hosts(others)
+
+    def _nearby(self, folder: str) -> Restriction | None:
+        """A new folder goes where one above or below it is written to, or else read."""
+        readers = (row for row in self._overlapping(folder) if not row.is_per_host)
+        return self._beside_writers(folder) or self._only(_title(folder), _hosts(readers))
 
     def _beside_writers(self, folder: str) -> Restriction | None:
         """Go where this folder, or one above or below it, is written to."""

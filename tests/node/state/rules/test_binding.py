@@ -23,7 +23,7 @@ from tests.node.plan.leader.placement.test_volumes import (
     hosts,
     written,
 )
-from tests.node.plan.leader.services.test_lifecycle import live, shop
+from tests.node.plan.leader.services.test_lifecycle import live, planned, shop
 from tests.node.plan.leader.services.test_moving import without_h1
 
 GLOBAL = {GLOBAL_LABEL: "true"}
@@ -363,3 +363,40 @@ def test_neither_a_rule_nor_a_pin_takes_a_bound_volume_to_a_stray_copy(
     state = after(with_stray_copies(shop(scale=1, launch=config), config), change, label(2))
     for labels, expected in ((mode | {HOST_LABEL: "db=yes"}, []), (pinned_to("h2", mode), [2] if mode else [])):
         assert hosts_of(after(state, replace(AGAIN, name="new", launch=replace(config, labels=labels))), 3) == expected
+
+
+def bound_names(state: State) -> list[str]:
+    return sorted(row.name for row in state.volumes.values() if row.state == "bound" and not row.is_disposable)
+
+
+def test_volume_stays_bound_if_its_host_is_down_and_may_have_started_the_container() -> None:
+    state = shop(scale=1, launch=DB)
+    while not live(state):
+        state = planned(state)
+    state = without_h1(done(without_h1(state), REPLACE))
+    assert (live(state), bound_names(state)) == ([], ["db"])
+
+
+def test_upgrade_does_not_release_the_volume_that_a_rollback_has_left() -> None:
+    state = after(shop(scale=1), c.UpgradeService(id=1, launch=DB), c.RollBackUpgrade(id=1))
+    state = after(state, c.UpgradeService(id=1, launch=launch(command=("new",))), c.FinishUpgrade(id=1))
+    assert bound_names(state) == ["db"]
+
+
+def test_reader_that_drops_its_mount_does_not_release_what_another_service_has_written() -> None:
+    state = with_service(after(shop(scale=1, launch=DB)), "reader", launch=launch(data_volumes=("db:/db:ro",)))
+    state = after(state, c.RemoveService(id=1), c.UpgradeService(id=2, launch=launch()), c.FinishUpgrade(id=2))
+    assert bound_names(state) == ["db"]
+
+
+def test_first_replica_with_data_per_host_goes_to_the_folder_around_its_own() -> None:
+    state = after(shop(scale=1, launch=launch(data_volumes=("/srv/shop:/shop",))))
+    inner = replace(PER_HOST, data_volumes=("/srv/shop/logs:/logs",))
+    assert hosts_of(after(with_service(state, "logs", launch=inner)), 2) == hosts_of(state, 1)
+
+
+def test_writer_takes_that_copy_of_a_global_service_which_is_within_the_folder_of_another() -> None:
+    inner = launch(data_volumes=("/srv/shop/logs:/logs",))
+    state = after(shop(scale=1, launch=launch(data_volumes=("/srv/shop:/shop",))))
+    state = after(with_service(state, "agent", launch=replace(inner, labels=GLOBAL)))
+    assert hosts_of(after(with_service(state, "logs", launch=inner)), 3) == hosts_of(state, 1)
