@@ -43,6 +43,7 @@ def create_volumes(state: PlainState) -> None:
         table.row(environment_id, name, None).update(
             state="unbound", service_ids=sorted(hosts_by_service), found_host_ids=found
         )
+    table.leave_choices_open()
     table.add_backups()
     table.store()
     for host in state.get("hosts", {}).values():
@@ -62,6 +63,8 @@ class _Table:
         self._state = state
         self._rows: dict[tuple[int, str, int | None], Plain] = {}
         self._services = {key: row for key, row in state.get("services", {}).items() if row.get("removed") is None}
+        self._unproven = set[tuple[int, str, int]]()
+        """(Host id, name, service id) of the copies that a service does not get. They may still have anybody's data."""
 
     def row(self, environment_id: int, name: str, host_id: int | None) -> Plain:
         """Return a row. A new one is a disposable, separate copy until a user says otherwise."""
@@ -120,30 +123,24 @@ class _Table:
         for key, candidates in doubtful.items():
             environment_id, name, user = key
             missing = copies_needed(self._services[user]) - len(certain[key]) if user in self._services else 0
-            if missing <= 0 or len(candidates - certain[key]) > missing:
-                self._forget(hosts, name, user, candidates - certain[key])
+            if len(candidates - certain[key]) > missing:
+                self._unproven.update((host_id, name, user) for host_id in candidates - certain[key])
             if 0 < missing < len(candidates - certain[key]):
                 found.setdefault((environment_id, name), {})[user] = candidates - certain[key]
         return found
 
-    def _forget(self, hosts: list[Plain], name: str, user: int, host_ids: set[int]) -> None:
-        for host in (each for each in hosts if each["id"] in host_ids):
-            others = [each for one, each in _recorded_uses(host) if one == name and each != user]
-            host["volumes"] = [each for each in host["volumes"] if each[0] != name] + [
-                [name, each] for each in others[:1]
-            ]
-            host.setdefault("volume_sharers", {})[name] = others[1:]
-
     def add_records(self, host: Plain) -> None:
         """Add what containers have left on a host."""
         for name, user in _recorded_uses(host):
-            slot, service = host.get("volume_slots", {}).get(name), self._services.get(user)
+            slot = host.get("volume_slots", {}).get(name)
+            service = None if (host["id"], name, user) in self._unproven else self._services.get(user)
             if slot == _GLOBAL_READER_SLOT or not is_on_host({}, name, self._state):
                 continue
             row = self.row(host["environment_id"], name, host["id"])
             if service is not None and all(map(may_lose_data, unit_of(service).values())):
                 continue  # It has given the copy up, and may run on another one.
-            is_separate = slot is not None if service is None else self._keeps_copies(service)
+            is_unshared = slot is not None and not row["service_ids"]
+            is_separate = is_unshared if service is None else self._keeps_copies(service)
             is_everywhere = slot == _GLOBAL_SLOT or (service is not None and is_global(service))
             self._use(
                 row, service, is_separate=is_separate, number=0 if is_everywhere else slot or row.get("number") or 1
@@ -153,6 +150,19 @@ class _Table:
             service = self._services[left["service_id"]]
             self._use_anonymous(row, service, left["path"], left["number"], left.get("sidekick", ""))
             row["left_at"] = left["left_at"]
+
+    def leave_choices_open(self) -> None:
+        """Mark a copy without users as separate if the others are, or a new service would take it as the only one."""
+        copies = defaultdict[tuple[int, str], list[Plain]](list)
+        for (environment_id, name, host_id), row in self._rows.items():
+            if host_id is not None and not row["is_disposable"]:
+                copies[environment_id, name].append(row)
+        for rows in copies.values():
+            single = [row for row in rows if not row["is_per_host"]]
+            has_rival = any(row["is_per_host"] and (row["number"] or not row["service_ids"]) for row in rows)
+            if has_rival and not any(row["service_ids"] for row in single):
+                for row in single:
+                    row["is_per_host"] = True
 
     def add_backups(self) -> None:
         for _, task in sorted(self._state.get("volume_tasks", {}).items()):
