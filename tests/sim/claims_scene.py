@@ -24,7 +24,6 @@ from node.plan.host.agent_steps import STOP_TIMEOUT
 from node.plan.host.recovery import explain_removed
 from node.plan.leader.rounds import ClusterView
 from node.ports import ContainerSpec, EngineVolume, Unavailable
-from node.state.resources.volumes import data_on_host
 from node.state.tables.volume_moves import open_moves
 from tests.fakes.consensus import run_here
 from tests.fakes.states import admit, done, node_id
@@ -37,7 +36,7 @@ SNAPSHOT = (replace(DB, snapshot="a" * 8),)
 
 
 def homes_in(state: State) -> list[int]:
-    return [host.id for host in state.hosts.values() if host.removed is None and data_on_host(state, host.id)]
+    return [row.host_id or 0 for row in state.volumes.values() if row.state == "bound"]
 
 
 class DrainingEngine(FillingEngine):

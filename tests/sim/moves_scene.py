@@ -21,13 +21,13 @@ from node.model import Done, Refused, RefusedError, State
 from node.peers.stream_ends import MemoryStreamEnd, StreamClosed, memory_stream
 from node.peers.stream_messages import Ended
 from node.peers.streams import StreamFailed
-from node.plan.leader.placement.arrival import find_migration_groups
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import CopyPass, EngineError, Unavailable
 from node.runtime.error_groups import first_error
 from node.state import apply
+from node.state.resources.migration_groups import migration_groups_on
 from node.state.tables.volume_moves import open_moves
-from tests.fakes.states import grown, launch, node_id, with_service, with_stack
+from tests.fakes.states import grown, launch, node_id, searches, with_service, with_stack
 from tests.sim.cluster import run_seeded
 
 FOLDER = "/rows"
@@ -200,6 +200,8 @@ class MovesStory:
         while True:
             await trio.sleep(0.1)
             self.planner = Planner() if self.rng.random() < 0.02 else self.planner
+            for search in searches(self.log[-1]):
+                self.commit(search)
             for command in self.planner.round(self.log[-1], ClusterView(), now_ms(), self.rng).commands:
                 self.commit(command)
             running = [(host, one) for host in self.hosts for one in host.engine._held.values()]
@@ -215,7 +217,7 @@ class MovesStory:
         state = self.log[-1]
         source = state.hosts[self.runs_on or 0]
         target = self.rng.choice([host.id for host in self.hosts if host.id != source.id])
-        (cargo,) = find_migration_groups(state, source)
+        (cargo,) = migration_groups_on(state, source)
         uuid = f"move-{len(self.log)}"
         asked = c.MoveVolume(uuid=uuid, host_id=source.id, target_id=target, volumes=cargo.volumes, overwrites=True)
         assert isinstance(result := self.commit(asked), Done), result

@@ -10,7 +10,7 @@ from tests.sim.faults import Scenario
 SCENES = (
     *("cluster", "group", "tree", "gossip", "disk", "state", "services"),
     *("entry", "limits", "subsystems", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
-    *("claims", "twins", "schedules"),
+    *("claims", "twins", "schedules", "volumes"),
 )
 
 
@@ -49,6 +49,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "moves": _play_moves,
         "claims": _play_moves,
         "twins": _play_twins,
+        "volumes": _play_volumes,
         "schedules": _play_schedules,
         "self-upgrade": _play_self_upgrade,
     }
@@ -174,6 +175,14 @@ def _play_twins(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.twins_scene import TwinsStory
 
     story = TwinsStory(scenario.seed, show)
+    failure = _failure_of(story.run)
+    return Outcome(scenario, story.trace, story.lived, failure)
+
+
+def _play_volumes(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
+    from tests.sim.volumes_scene import VolumesStory
+
+    story = VolumesStory(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, story.lived, failure)
 

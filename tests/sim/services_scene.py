@@ -20,12 +20,14 @@ from node.capabilities.redeploys.rollbacks import StackView
 from node.model import Container, HealthCheck, LaunchConfig, Service, Sidekick
 from node.plan.leader import move_delay
 from node.plan.leader.rounds import ClusterView, Planner
+from node.ports import EngineVolume
+from node.state.host_removal import data_on_host
 from node.state.jobs import START_ONCE
-from node.state.resources.volumes import MAX_REMEMBERED, data_on_host
 from node.state.rules.affinity import GLOBAL_LABEL, pinned_to
 from node.state.units import PRIMARY_LAUNCH_CONFIG
-from tests.fakes.states import done, with_unconfirmed
+from tests.fakes.states import done
 from tests.sim.cluster import run_seeded
+from tests.sim.consent import with_consent
 from tests.sim.services_world import AWAY, HOSTS, IMAGES, MEMORY, START_MS, TROUBLES, WRITTEN_AT_STOP, Machine, World
 from tests.sim.state_placement import APART
 from tests.sim.state_secrets import MOUNT, type_value
@@ -658,17 +660,20 @@ class ServicesStory:
         self._ask(c.UpgradeService(id=service, launch=replace(old, data_volumes=("/var/pg:/v/pg",))))
         await self._until(lambda: world.state.services[service].state == "upgraded", "it is not upgraded")
         self._ask(c.FinishUpgrade(id=service))
-        self._require("/var/pg" in {each.name for each in data_on_host(world.state, home)}, "its data is not tracked")
+        tracked = {each.volume.name for each in data_on_host(world.state, home)}
+        self._require("/var/pg" in tracked, "its data is not tracked")
         self._ask(c.RemoveService(id=service))
 
     async def _resume_per_host(self) -> None:
-        """A service with data per host waits for a choice among its unconfirmed copies, and keeps it."""
+        """A service with data per host waits for a choice among the copies that it finds, and keeps it."""
         world = self.world
         self._begin(0, 1000, may_storm=False)
         self._repair_images()
         other, chosen = self.rng.sample(sorted(world.state.hosts), 2)
         service = self._create_other(data_volumes=("each:/each",), labels=PER_HOST, health_check=None)
-        world.state = with_unconfirmed(world.state, "each", service, other, chosen)
+        for host_id in (other, chosen):
+            world.machines[host_id - 1].engine.named_volumes["each"] = EngineVolume("each", is_own=False)
+            world.machines[host_id - 1].engine.filled |= {"each"}
         self._ask(c.UpdateService(id=service, scale=1))
         await self._wait(10)
         self._require(all(row.service_id != service for row in world.rows()), "it may start on another's copy")
@@ -686,9 +691,9 @@ class ServicesStory:
         self._ask(c.RemoveService(id=service))
 
     async def _remove_move_label(self) -> None:
-        """A service leaves its volume under `corral.move=always`, loses that label, and stays with its new copy.
+        """A service leaves its volume under `corral.move=always`, loses that label, and waits for a choice.
 
-        A container that requests the old host does not change that.
+        A container that requests the other host does not change what was chosen.
         """
         world = self.world
         self._begin(0, 1000, may_storm=False)
@@ -709,9 +714,15 @@ class ServicesStory:
         disposable = replace(plain, labels={"corral.move": "always"}, valid_host_ids=others)
         self._ask(c.UpgradeService(id=service, launch=disposable))
         home = await run_and_stop()
-        self._ask(c.UpgradeService(id=service, launch=plain, abandon_data=True))
-        self._require(await run_and_stop() == home, "a container has left the copy of its volume that was in use")
-        await self._mount_elsewhere(service, replace(plain, requested_host_id=first))
+        self._ask(with_consent(c.UpgradeService(id=service, launch=plain), world.state))
+        self._ask(c.ActivateService(id=service))
+        await self._wait(15)
+        self._require((service, 1) not in self._serving(), "the scheduler has chosen between two copies")
+        self._ask(c.BindVolume(name="cache", host_id=home or 0))
+        self._ask(c.DeactivateService(id=service))
+        await self._until(lambda: world.state.services[service].state == "inactive", "it does not stop")
+        self._require(await run_and_stop() == home, "a container has left the copy that was chosen")
+        await self._mount_elsewhere(service, replace(plain, requested_host_id=first, labels=PER_HOST))
         self._require(await run_and_stop() == home, "a container on another host has taken the home of a volume")
         self._ask(c.RemoveService(id=service))
 
@@ -730,7 +741,7 @@ class ServicesStory:
             self._ask(c.CreateService(uuid=name, stack_id=1, name=name, launch=config, start_on_create=True))
             made = max(world.state.services)
             await self._until(lambda: (made, 1) in self._serving(), f"{name} does not run")
-            self._ask(c.UpgradeService(id=made, launch=plain, abandon_data=True, interval_ms=0))
+            self._ask(with_consent(c.UpgradeService(id=made, launch=plain, interval_ms=0), world.state))
             await self._until(lambda: world.state.services[made].state == "upgraded", f"{name} is not upgraded")
             self._ask(c.FinishUpgrade(id=made))
             await self._until(lambda: world.state.services[made].state == "active", f"{name} is not active")
@@ -738,11 +749,14 @@ class ServicesStory:
 
         service = await run_and_leave("log", replace(launch, valid_host_ids=(home,)))
         self._ask(c.RemoveService(id=await run_and_leave("agent", launch)))
+        await self._require_waits("replicated", replace(launch, labels={}))
         self._ask(c.UpgradeService(id=service, launch=replace(launch, valid_host_ids=tuple(others))))
         await self._wait(20)
         mounts = (row.launch.data_volumes for row in world.rows() if row.service_id == service)
         self._require(not any(mounts), "a global service runs on no host with its data")
         self._ask(c.UpgradeService(id=service, launch=replace(launch, valid_host_ids=(home,))))
+        await self._wait(5)
+        self._ask(c.BindVolume(name="log", host_id=home))
         await self._until(lambda: world.state.services[service].state == "upgraded", "it does not return to its copy")
         self._ask(c.RemoveService(id=service))
 
@@ -750,11 +764,8 @@ class ServicesStory:
         written = replace(launch, data_volumes=("index:/index",))
         self._ask(c.RemoveService(id=await run_and_leave("index", replace(written, valid_host_ids=(home,)))))
         self._ask(c.RemoveService(id=await run_and_leave("reader", replace(launch, data_volumes=("index:/index:ro",)))))
-        for number in range(MAX_REMEMBERED):  # However much else the host has to remember.
-            self._ask(c.RecordVolumeHomes(name=f"other{number}", host_ids=(home,)))
         await self._require_waits("writer", replace(written, valid_host_ids=tuple(others)))
         self._ask(c.RemoveService(id=await run_and_leave("heir", replace(written, valid_host_ids=(home,)))))
-        await self._require_waits("replicated", replace(launch, labels={}))
         await self._require_waits("elsewhere", replace(launch, valid_host_ids=tuple(others)))
         self._ask(c.SetHostState(id=home, state="inactive"))
         await self._require_waits("successor", launch)

@@ -11,6 +11,8 @@ from random import Random
 
 from msgspec.structs import replace
 
+from node.capabilities.volumes.contents import check_data
+from node.capabilities.volumes.plan.search import search_commands, wanted_names
 from node.commands import (
     AddEnvironmentKey,
     Batch,
@@ -37,10 +39,12 @@ from node.plan.host.agent_steps import (
     note_leftovers,
 )
 from node.plan.leader.rounds import ClusterView, Planner
-from node.ports import ContainerSpec, EngineContainer, EngineError
+from node.ports import ContainerSpec, EngineContainer, EngineError, EngineVolume
 from node.state import apply
 from node.state.plans import plan_number
+from node.state.resources.volumes import writable_sources
 from node.state.tables.health import ObserverRing, health_now, observing_hosts
+from node.steps import finish
 from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import admit, done, grown, node_id, with_stack
@@ -69,6 +73,7 @@ class TroubledEngine(MemoryEngine):
     """Refuses what Docker would refuse on a host with this trouble."""
 
     trouble = ""
+    filled = frozenset[str]()
     lost_image = ""
     """Its containers cannot start, except as sidekicks."""
 
@@ -84,6 +89,7 @@ class TroubledEngine(MemoryEngine):
         if launch.image == self.lost_image and launch.network_launch_config is None:
             raise EngineError("failed", "its files are damaged")
         await super().start(external_id)
+        self.filled |= writable_sources([launch])
 
     async def stop(self, external_id: str, timeout: float) -> None:
         if external_id in self._held:
@@ -92,6 +98,11 @@ class TroubledEngine(MemoryEngine):
 
     def mounts_of(self, external_id: str) -> Mapping[str, str]:
         return self._find(external_id).mounts
+
+    def copies(self) -> dict[str, EngineVolume]:
+        """Return its volumes and folders. One has files once a container that may write there has started."""
+        names = (*self.named_volumes, *self.folders)
+        return {name: EngineVolume(name, True, None if name in self.filled else 0) for name in names}
 
     def held(self) -> tuple[EngineContainer, ...]:
         return tuple(each.seen for each in self._held.values())
@@ -216,6 +227,7 @@ class World:
             self._pushed.update({image: first_digest(f"{image} {self.now}") for image in IMAGES})
         for machine in self.machines:
             self._mind_trouble(machine)
+        self._search()
         # A leader that is killed early costs an election, not a whole tick.
         for _ in range(4):
             if self._lead():
@@ -234,6 +246,14 @@ class World:
         hangs = machine.trouble == "hanging" and self.now - machine.trouble_from >= 5000
         if machine.trouble not in AWAY and hangs != bool(self.state.hosts[machine.id].engine_trouble):
             self.ask(ReportHost(node=node_id(machine.id), engine_trouble="hangs" if hangs else ""))
+
+    def _search(self) -> None:
+        """Ask the hosts that can answer for the volumes that containers wait for."""
+        for environment_id, names in finish(wanted_names(self.state)).items():
+            heard = (each for each in self.machines if each.trouble not in (*AWAY, "hanging"))
+            replies = {each.id: each.engine.copies() for each in heard}
+            for command in list(search_commands(self.state, environment_id, names, replies)):
+                self.ask(command)
 
     def _lead(self) -> bool:
         """Plan once; return whether the leader has lived through it."""
@@ -254,6 +274,8 @@ class World:
         for action in due:
             self.note(f"h{machine.id}", type(action).__name__, action.key[:8], action.why)
             try:
+                if isinstance(action, Launch):
+                    await check_data(machine.engine, action.required_data)
                 result = await execute_action(machine.engine, action, _seal_private(machine.id))
             except EngineError as error:
                 machine.memory = note_failed(machine.memory, action, error.code, str(error), self.now)

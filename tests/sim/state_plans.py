@@ -35,10 +35,11 @@ def may_wait(state: State, service: Service) -> bool:
 
 def _hosts_with_data(state: State, service: Service) -> set[int]:
     rows = (row for row in state.containers.values() if OWN_DATA in row.launch.data_volumes)
-    used = {row.host_id for row in rows if row.removed is None or row.seen.starts}
+    used = {row.host_id for row in rows if row.removed is None}
     hosts = (row for row in state.hosts.values() if row.environment_id == service.environment_id)
     name = OWN_DATA.partition(":")[0]
-    return {row.id for row in hosts if row.removed is None and (row.id in used or name in dict(row.volumes))}
+    used |= {row.host_id for row in state.volumes.values() if row.name == name and row.state == "bound"}
+    return {row.id for row in hosts if row.removed is None and row.id in used}
 
 
 def _named(state: State, service: Service, name: str) -> Service | None:

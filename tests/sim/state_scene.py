@@ -53,6 +53,7 @@ from node.state.indexes import Indexes
 from node.state.plans import plan_number
 from node.state.tables.members import find_account
 from protocol.ids import NodeId
+from tests.fakes.states import searches
 from tests.sim.cluster import run_seeded
 from tests.sim.mangling import mangle
 from tests.sim.state_check import StateChecker
@@ -266,6 +267,8 @@ class StateStory:
         if leader.state is not None and self.rng.random() < 0.9:
             clock = self.now + leader.skew_ms
             view = ClusterView(self._dead(), lost=frozenset(self._dead()))
+            for search in searches(leader.state):
+                self._offer("leader", search)
             planned = leader.planner.round(leader.state, view, clock, self.rng)
             self.check.planned(planned.commands, leader.state)
             wrong = why_wrong_plan(leader.state, planned.commands)

@@ -141,7 +141,7 @@ USUALLY = 0.4
 OTHERS_SAY = (
     *(c.AddContainer, c.PlaceContainer, c.SetServiceState, c.FinishStackRemoval, c.PurgeRows, c.ReportContainers),
     *(c.MarkHostDown, c.MarkHostUp, c.DelayMove, c.StopDrainedHost, c.RollBackFailedUpgrade, c.AddBuiltInBalancer),
-    c.RewindTimers,
+    *(c.RewindTimers, c.RecordVolumeSearch, c.ReportVolumes),
 )
 """What the leader decides, or a host says of itself."""
 PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecrets)
@@ -150,6 +150,7 @@ _ELSEWHERE = (
     *("authority", "state_backups", "catalog", "self_upgrade", "control_plane", "domain_certificates"),
     *("alerts", "git_sources", "job_runs", "key_rotations", "swarm"),
     *("login_providers", "clouds", "redeploys", "releases", "second_factors", "volume_backups", "volume_moves"),
+    "volumes",
 )
 ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)
 """Commands that take effect in other scenes, most in `subsystems`; tests/sim/test_simulate.py checks that."""

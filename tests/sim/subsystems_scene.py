@@ -80,11 +80,19 @@ def _backups(state: State) -> Choices:
         if task.finished is None and task.host_id in state.hosts:
             yield c.ReportVolumeTask, {"id": task.id, "node": state.hosts[task.host_id].node}
             yield c.CancelVolumeTask, {"id": task.id}
-    for host in _live(state.hosts):
-        yield c.RecordVolumeHomes, {"name": "found", "host_ids": (host.id,)}
-        yield c.RecordVolumeHomes, {"name": "/srv/found", "host_ids": (host.id,), "for_global_service": True}
-        for name, _ in host.volumes:
-            yield c.ForgetVolume, {"host_id": host.id, "name": name}
+
+
+def _volumes(state: State) -> Choices:
+    place = {"environment_id": DEFAULT_ENVIRONMENT_ID}
+    results = (c.SearchResult(name="found", found=(1, 2), silent=(3,)), c.SearchResult(name="/srv/found", found=(1,)))
+    yield c.RecordVolumeSearch, {"results": results, **place}
+    yield c.RecordVolumeSearch, {"results": (), "ended": ("found", "/srv/found"), **place}
+    for row in list(state.volumes.values())[-2:]:
+        host = state.hosts[row.host_id or 1]
+        yield c.ReportVolumes, {"node": host.node, "inodes": {row.id: state.last_at % 3}}
+        yield c.BindVolume, {"name": row.name, "host_id": 1 + state.last_at % HOSTS}
+        yield c.RenameVolume, {"name": row.name, "alias": f"alias{state.last_at % 3}", **place}
+        yield c.ForgetVolume, {"name": row.name, "host_id": host.id}
 
 
 def _catalogs(state: State) -> Choices:
@@ -215,7 +223,7 @@ def _git_sources(state: State) -> Choices:
 
 SUBSYSTEMS: tuple[Callable[[State], Choices], ...] = (
     *(_alerts, _backups, _catalogs, _domains, _git_sources, _key_rotations, _links),
-    *(_logins, _second_factors, _machines, _orchestrators, _redeploys),
+    *(_logins, _second_factors, _machines, _orchestrators, _redeploys, _volumes),
 )
 
 
@@ -232,7 +240,6 @@ class SubsystemsStory(LimitsStory):
             state = done(state, admit(number, max(state.environments)))
         for environment_id in (CLUSTER_WIDE, *state.environments):
             state = done(state, _new_key(state, environment_id))
-        state = replace(state, hosts=state.hosts | {1: replace(state.hosts[1], volumes=(("old", 1),))})
         return replace(state, cluster=replace(state.cluster, restore=Restore(at=START_MS, is_paused=True)))
 
     def _draw(self) -> c.SingleCommand:

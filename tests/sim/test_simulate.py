@@ -17,9 +17,7 @@ import pytest
 import trio
 
 from node.commands import (
-    ForgetVolume,
     InitCluster,
-    RecordVolumeHomes,
     RemoveServiceLink,
     ReportHealth,
     RewindTimers,
@@ -154,7 +152,7 @@ def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what(seed: int
 @pytest.mark.tier(4)
 def test_each_command_takes_effect_in_some_scene() -> None:
     """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
-    elsewhere = {*ELSEWHERE, ReportHealth, RecordVolumeHomes, ForgetVolume, RemoveServiceLink}
+    elsewhere = {*ELSEWHERE, ReportHealth, RemoveServiceLink}
     with effective_commands() as after_clock_change:  # In no random scene does the time of the log go back reliably.
         QuietStory(0, set_back_two_hours).run()
     here = COMMANDS - elsewhere - (after_clock_change & {RewindTimers})
@@ -199,6 +197,11 @@ def test_volumes_move_without_losing_a_row(seed: int) -> None:
 @pytest.mark.parametrize("seed", seeds(3))
 def test_volume_has_one_home_and_one_server_whatever_operations_coincide(seed: int) -> None:
     assert played(short(seed, scene="claims")).failure is None
+
+
+@pytest.mark.parametrize("seed", seeds(5))
+def test_five_rules_of_volumes_hold_whatever_users_and_hosts_do(seed: int) -> None:
+    assert played(short(seed, scene="volumes")).failure is None
 
 
 @pytest.mark.parametrize("seed", seeds(30))
