@@ -54,6 +54,12 @@ def bound_volume(
     return old, _with_user(row, unit, need, container.number or 1, was_found=was_found)
 
 
+def as_kept(row: Volume) -> Volume:
+    """Return a row that containers rely on. Nobody has watched it while none did, so it may no longer be empty."""
+    is_stale = row.content == "none" and (row.state == "released" or row.is_disposable)
+    return replace(row, state="bound", is_disposable=False, content="unknown" if is_stale else row.content)
+
+
 def _with_user(row: Volume, unit: VolumeUnit, need: VolumeNeed, number: int, *, was_found: bool) -> Volume:
     """`was_found` says that the copy had files before it was bound: those may be what any later service expects."""
     service, is_first = unit.service, row.state == "released" or row.is_disposable
@@ -72,9 +78,7 @@ def _with_user(row: Volume, unit: VolumeUnit, need: VolumeNeed, number: int, *, 
     has_owner = service is None or (stack is not None and stack.removed is None)
     is_numbered = is_first or (unit.mode == "per-host" and need.writes)
     return replace(
-        row,
-        state="bound",
-        is_disposable=False,
+        as_kept(row),
         is_per_host=is_per_host,
         number=(0 if is_global(unit.launches[0].labels) else number) if is_numbered else row.number,
         service_ids=row.service_ids if service is None else tuple(sorted({service.id, *others})),

@@ -22,7 +22,7 @@ from node.state.handlers import handles
 from node.state.resources.volume_aliases import set_aliases
 from node.state.resources.volume_claims import check_unclaimed
 from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volume_users import new_volume
+from node.state.resources.volume_users import as_kept, new_volume
 from node.state.resources.volumes import MAX_NAME, VOLUME_NAME, service_exists
 from node.state.tables.containers import set_container_desired
 from node.state.tables.environments import live_environment
@@ -101,11 +101,7 @@ def bind_volume(txn: Txn, command: BindVolume) -> Done:
     is_separate = chosen.is_per_host and not chosen.is_disposable and not followers and answers is None
     service_ids = tuple(sorted({*chosen.service_ids, *followers, *waiting}))
     owner = chosen.owner or max((row.owner for row in rows), default=0)
-    txn.put(
-        replace(
-            chosen, state="bound", is_disposable=False, is_per_host=is_separate, service_ids=service_ids, owner=owner
-        )
-    )
+    txn.put(replace(as_kept(chosen), is_per_host=is_separate, service_ids=service_ids, owner=owner))
     txn.put(replace(host, outdated_volumes=tuple(each for each in host.outdated_volumes if each != name)))
     return Done("host", host.id)
 

@@ -400,3 +400,12 @@ def test_writer_takes_that_copy_of_a_global_service_which_is_within_the_folder_o
     state = after(shop(scale=1, launch=launch(data_volumes=("/srv/shop:/shop",))))
     state = after(with_service(state, "agent", launch=replace(inner, labels=GLOBAL)))
     assert hosts_of(after(with_service(state, "logs", launch=inner)), 3) == hosts_of(state, 1)
+
+
+@pytest.mark.parametrize("again", [c.UpgradeService(id=1, launch=DB), c.BindVolume(name="db", host_id=1)])
+def test_volume_that_was_released_as_empty_may_have_data_when_it_is_bound_again(again: c.SingleCommand) -> None:
+    state = after(shop(scale=1, launch=DB))
+    [row] = state.volumes.values()
+    state = after(state, c.ReportVolumes(node=state.hosts[1].node, inodes={row.id: 0}))
+    state = after(state, c.UpgradeService(id=1, launch=launch()), c.FinishUpgrade(id=1), again)
+    assert (state.volumes[row.id].state, state.volumes[row.id].content) == ("bound", "unknown")
