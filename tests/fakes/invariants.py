@@ -261,6 +261,7 @@ def check_indexes(indexes: Indexes, state: State) -> None:
     assert kept.host_protection() == built.host_protection()
     assert vars(indexes.named((), ())) == vars(fresh.named(*tables))
     assert vars(indexes.domain_claims(tables[1])) == vars(fresh.domain_claims(()))
+    assert indexes.volumes(state.volumes.values()).rows == fresh.volumes(()).rows
     named, again = (each.service_ports(tables[1]).by_environment for each in (indexes, fresh))
     assert {key: _uses(ports) for key, ports in named.items() if ports._holders} == {
         key: _uses(ports) for key, ports in again.items() if ports._holders

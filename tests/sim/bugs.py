@@ -1782,8 +1782,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "rule 5: an upgrade gives data up without consent",
         "node.state.tables.upgrades",
-        "if lost and not ",
-        "if False and not ",
+        "if lost := lacking_consent(",
+        "if lost := [] and lacking_consent(",
         VOLUMES,
     ),
     Bug(

@@ -80,10 +80,11 @@ def _kept(state: State) -> dict[Place, Volume]:
 
 
 def _used_by(state: State, service_id: int) -> dict[Place, Volume]:
-    """Return the kept rows of a service and of its containers."""
+    """Return the rows of a service and of its containers."""
     rows = (row for row in state.containers.values() if row.service_id == service_id and row.removed is None)
     held = {each for row in rows for each in row.volume_ids}
-    return {place: row for place, row in _kept(state).items() if service_id in row.service_ids or row.id in held}
+    used = (row for row in state.volumes.values() if service_id in row.service_ids or row.id in held)
+    return {(row.host_id or 0, row.name): row for row in used if row.state == "bound"}
 
 
 def _is_in_use(new: Container, name: str, state: State) -> bool:
@@ -188,7 +189,7 @@ class VolumeRules:
         chosen = command.host_id, command.name
         self._homes = {key: host for key, host in self._homes.items() if key[1] != command.name}
         self._given_up |= {place for place in _kept(before) if place[1] == command.name and place != chosen}
-        if _kept(after)[chosen].service_ids:
+        if not self._removed.issuperset(_kept(after)[chosen].service_ids):
             self._given_up.discard(chosen)
         if command.starts_empty:
             self._reported.pop(chosen, None)
@@ -212,7 +213,8 @@ class VolumeRules:
     def _note_homes(self, row: Container, state: State) -> None:
         """A service is at home where its host has reported data in a volume that it still relies on."""
         service, host_id = state.services[row.service_id or 0], row.host_id or 0
-        if row.desired == "running" and not (_is_separate(service.launch) or _may_lose_data(service.launch)):
+        is_disposable = _may_lose_data(service.launch) or _may_lose_data(row.launch)
+        if row.desired == "running" and not (_is_separate(service.launch) or is_disposable):
             names = {each.name for each in mounts_of(row.launch) if each.is_data}
             for name in names.intersection(each.name for each in mounts_of(*_launches(service)) if each.is_data):
                 if self._reported.get((host_id, name)):
@@ -224,7 +226,7 @@ class VolumeRules:
         is_consent |= _may_lose_data(new.launch) or _may_lose_data(old.launch)
         dropped = _written(old) if _may_lose_data(new.launch) else _written(old) - _written(new)
         for place, row in _used_by(before, service_id).items():
-            if row.name in dropped or (is_consent and row.kind == "anonymous"):
+            if not row.is_disposable and (row.name in dropped or (is_consent and row.kind == "anonymous")):
                 is_empty = self._reported.get(place) is False and before.hosts[place[0]].up
                 assert is_consent or is_empty, f"rule 5: {old.name} leaves {place} without consent"
                 self._given_up.add(place)
@@ -287,6 +289,8 @@ class VolumeRules:
             places = [place for place, row in used if row.name in names or row.kind == "anonymous"]
         elif isinstance(command, c.RemoveHost) and refused.field == "loseData":
             places = [place for place in _kept(state) if place[0] == command.id]
+            found = (row.name for row in state.volumes.values() if command.id in row.found_host_ids)
+            places += self._ever_written.intersection((command.id, name) for name in found)
         else:
             return
         doubtful = (
