@@ -308,7 +308,7 @@ BUGS: tuple[Bug, ...] = (
         BINDING,
         "if slot := self.vacant_slots().get(number or 0):",
         "if slot := None:",
-        SERVICES,
+        ("services", "volumes"),
     ),
     Bug(
         "a replica takes another's number with its data",

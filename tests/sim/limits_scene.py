@@ -22,6 +22,7 @@ from node.state import apply_proposals, state_digest
 from node.state.indexes import indexes_of
 from tests.fakes.invariants import check_indexes, check_invariants
 from tests.fakes.states import admit, grown, node_id, with_service, with_stack
+from tests.sim.estimates import check_estimate
 from tests.sim.extremes import draw_extreme, has_extremes
 from tests.sim.readers import read_everything
 from tests.sim.state_wishes import LAUNCHES, WEB, Draw, Wisher, launches, one_of
@@ -248,6 +249,7 @@ class LimitsStory:
         self._state = applied.state
         self._note(type(command).__name__, why_not, applied.results[0])
         check_invariants(self._state)
+        check_estimate(command, before, self._state)
         for remembered in self._state.recent[-1].items():
             assert len(msgspec.msgpack.encode(remembered)) <= RESULT_BYTES, remembered
         if isinstance(applied.results[0], Refused):

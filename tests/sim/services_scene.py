@@ -747,6 +747,17 @@ class ServicesStory:
             await self._until(lambda: world.state.services[made].state == "active", f"{name} is not active")
             return made
 
+        journal = replace(launch, data_volumes=("journal:/journal",), valid_host_ids=(home,))
+        self._ask(c.CreateService(uuid="journal", stack_id=1, name="journal", launch=journal, start_on_create=True))
+        service = max(world.state.services)
+        await self._until(lambda: (service, 1) in self._serving(), "journal does not run")
+        self._ask(c.UpgradeService(id=service, launch=replace(journal, valid_host_ids=tuple(others))))
+        await self._wait(20)
+        self._require(
+            {row.host_id for row in world.rows() if row.service_id == service} == {home}, "it leaves its copy"
+        )
+        self._ask(c.RemoveService(id=service))
+
         service = await run_and_leave("log", replace(launch, valid_host_ids=(home,)))
         self._ask(c.RemoveService(id=await run_and_leave("agent", launch)))
         await self._require_waits("replicated", replace(launch, labels={}))

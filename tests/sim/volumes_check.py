@@ -242,6 +242,10 @@ class VolumeRules:
         assert bound >= {each.name for each in mounts}, f"rule 1: {row.name} mounts a volume that is not bound"
         if _is_separate(launch) or _may_lose_data(row.launch):
             return
+        for place, volume in _used_by(after, row.service_id or 0).items():
+            is_its_own = volume.number == row.number and volume.path in row.launch.data_volumes
+            if volume.kind == "anonymous" and is_its_own and place not in self._given_up:
+                assert volume.id in row.volume_ids, f"rule 1: {row.name} lacks its anonymous volume on h{place[0]}"
         for name in (each.name for each in mounts if each.is_data):
             home = self._homes.get((row.service_id or 0, name), host_id)
             assert home == host_id, f"rule 1: {row.name} goes to h{host_id}, and has had {name} on h{home}"

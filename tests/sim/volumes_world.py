@@ -24,6 +24,7 @@ from node.state.tables.volume_moves import open_moves
 from node.steps import finish
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import node_id
+from tests.sim.estimates import check_estimate
 from tests.sim.services_world import AWAY, TICK_MS, Machine, TroubledEngine, World
 from tests.sim.volumes_check import Mount, Search, VolumeRules, mounts_of
 
@@ -117,6 +118,7 @@ class VolumeWorld(World):
         before, applied = self.state, apply(self.state, command, at=self.now)
         assert FAULTY not in applied.results, f"a handler fails in {command}"
         self.state = applied.state
+        check_estimate(command, before, self.state)
         parts = command.commands if isinstance(command, c.Batch) else (command,)
         for part, result in zip(parts, applied.results, strict=False):
             self.note(_brief(part), "" if isinstance(result, Done) else result)
