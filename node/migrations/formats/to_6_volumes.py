@@ -138,7 +138,9 @@ class _Table:
                 continue
             row = self.row(host["environment_id"], name, host["id"])
             if service is not None and all(map(may_lose_data, unit_of(service).values())):
-                continue  # It has given the copy up, and may run on another one.
+                # It has given the copy up, and must not return to it. Another service may still need it.
+                self._use(row, None, is_separate=True, number=slot or 1)
+                continue
             is_unshared = slot is not None and not row["service_ids"]
             is_separate = is_unshared if service is None else self._keeps_copies(service)
             is_everywhere = slot == _GLOBAL_SLOT or (service is not None and is_global(service))
