@@ -126,6 +126,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.ReportVolumeTask: _check_own_node,
     c.ReportVolumeMove: _check_own_node,
     c.ReleaseVolumes: _check_own_node,
+    c.ReportVolumes: _check_own_node,
     c.AddEnvironmentKey: _check_add_key,
     c.ShareEnvironmentKey: _check_share_key,
     c.ResealSecrets: _check_reseal,

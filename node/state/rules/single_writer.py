@@ -74,14 +74,19 @@ def written_sources(launch: LaunchConfig) -> tuple[str, ...]:
     return tuple(name for name in names if name in roots or not (is_folder(name) and is_system_path(name)))
 
 
+def is_shared(launch: LaunchConfig) -> bool:
+    """Whether a container's label says that its program can share its files."""
+    return launch.labels.get(VOLUMES_LABEL) == SHARED
+
+
 def accepts_writers(launch: LaunchConfig) -> bool:
     """Whether a container's labels permit other containers to write to its data."""
-    return may_lose_data(launch) or launch.labels.get(VOLUMES_LABEL) == SHARED
+    return may_lose_data(launch) or is_shared(launch)
 
 
 def exclusive_volumes(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the volumes and folders to which nothing outside the cluster may write when a container starts."""
-    if launch.is_system or launch.labels.get(VOLUMES_LABEL) == SHARED:
+    if launch.is_system or is_shared(launch):
         return _server_data(launch)
     return written_sources(launch)
 
@@ -95,7 +100,7 @@ def _server_data(launch: LaunchConfig) -> tuple[str, ...]:
 def _unshared(launch: LaunchConfig, declared: Collection[str]) -> Iterator[str]:
     """Yield what only one container may write to. The label of one container does not speak for its sidekicks."""
     yield from _server_data(launch)
-    if launch.labels.get(VOLUMES_LABEL) != SHARED:
+    if not is_shared(launch):
         shared = {*declared, *launch.shared_volumes}
         yield from (name for name in written_sources(launch) if name not in shared)
 

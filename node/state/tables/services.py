@@ -49,7 +49,7 @@ from node.state.rules.engine import check_for_engine
 from node.state.rules.networks import check_networks
 from node.state.rules.published import check_dns_port, check_metadata_address, has_address, wanted_ports
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import accepts_writers, check_writers
+from node.state.rules.single_writer import check_writers, is_shared
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
 from node.state.tables.health import RELAPSE_MS, is_container_failing
@@ -326,7 +326,7 @@ def _check_scaled_writers(txn: Txn, before: Service, service: Service) -> None:
         launches = launches_of(service.launch, service.sidekicks)
         previous = msgspec.structs.replace(service, launch=upgrade.previous, sidekicks=upgrade.previous_sidekicks)
         try:  # A label that permits several writers describes the program, and so the previous version too.
-            check_writers(previous, shared, stack=stack, is_new=all(map(accepts_writers, launches)))
+            check_writers(previous, shared, stack=stack, is_new=all(map(is_shared, launches)))
         except RefusedError as error:
             raise RefusedError("Conflict", f"finish the upgrade first: after a rollback, {error}", "scale") from None
 

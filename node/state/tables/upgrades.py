@@ -61,7 +61,7 @@ from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent, unwritten_sources
 from node.state.rules.schedules import check_scheduled_job
-from node.state.rules.single_writer import check_successor, check_writers, may_overlap
+from node.state.rules.single_writer import check_successor, check_writers, may_overlap, why_old_stops_first
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import (
     ACTION_PHRASES,
@@ -171,7 +171,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     upgrade = Upgrade(
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
-        start_first=command.start_first and may_overlap(txn.allocations.by_service.get(row.id, {}).values(), moved),
+        start_first=command.start_first and _may_start_first(txn, row, moved, unfinished),
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,
@@ -238,6 +238,16 @@ def _refuse_no_image(*launches: LaunchConfig) -> None:
     if any(map(has_no_image, launches)):
         message = f"there is no upgrade from or to the image {NO_IMAGE}: change the selector, or make a new service"
         raise RefusedError("InvalidAction", message)
+
+
+def _may_start_first(txn: Txn, before: Service, after: Service, unfinished: Upgrade | None) -> bool:
+    """Whether the versions may overlap, also in a rollback that has to create containers of the previous one."""
+    rows = txn.allocations.by_service.get(before.id, {}).values()
+    if unfinished is not None:
+        before = msgspec.structs.replace(before, launch=unfinished.previous, sidekicks=unfinished.previous_sidekicks)
+        if not may_overlap(rows, before):
+            return False
+    return may_overlap(rows, after) and not why_old_stops_first(launches_of(before.launch, before.sidekicks), after, ())
 
 
 def _keep_data(txn: Txn, before: Service, after: Service, given_up: Collection[str]) -> None:

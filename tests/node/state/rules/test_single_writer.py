@@ -82,11 +82,18 @@ def test_replicas_from_before_the_service_had_data_permit_no_second_writer() -> 
     assert "would write to db" in refusal(state, c.UpdateService(id=1, scale=2))
 
 
-def test_label_that_a_rollback_would_remove_permits_no_second_container() -> None:
-    upgrade = c.UpgradeService(id=1, launch=launch(data_volumes=DATA, labels=PER_HOST))
+@pytest.mark.parametrize("labels", [PER_HOST, {"corral.move": "always"}])
+def test_label_that_a_rollback_would_remove_permits_no_second_container(labels: dict[str, str]) -> None:
+    upgrade = c.UpgradeService(id=1, launch=launch(data_volumes=DATA, labels=labels), abandon_data=("db",))
     state = settled(done(settled(database(**WRITERS[0])), upgrade))
     assert "finish the upgrade first: after a rollback" in refusal(state, c.UpdateService(id=1, scale=2))
     assert scaled(settled(done(state, c.FinishUpgrade(id=1))), 2).services[1].scale == 2
+
+
+def test_old_container_stops_first_if_a_rollback_would_start_a_second_writer() -> None:
+    upgrade = c.UpgradeService(id=1, launch=launch(data_volumes=DATA), start_first=True)
+    state = database(scale=0, **WRITERS[0])
+    assert not done(settled(state), upgrade).services[1].upgrade.start_first
 
 
 def test_upgrade_to_another_service_is_refused_before_it_gives_that_a_second_writer() -> None:
