@@ -17,6 +17,7 @@ import msgspec
 
 from node.commands import AnyCommand
 from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
+from node.model.file_trees import FileNotice
 from node.model.local_images import BuildOptions, HostImages, LocalImage
 from protocol.ids import Index, NodeId, Term
 
@@ -196,7 +197,7 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the container has further anonymous volumes, which hold no data.  Known once it has started."""
     has_untracked_volumes: bool = False
     """Whether the state has no room for one of its own anonymous volumes. Only Corral 0.4 created such containers."""
-    warning: str = ""
+    file_notices: dict[FileNotice, str] = {}
     """Which mounts lack the container's version of the project's files, and why."""
     host_volume: str = ""
     """The name of a mounted volume that has options or a driver other than `local`, and so could expose the host.
@@ -496,6 +497,9 @@ class Engine(Protocol):
 
     async def inspect_data(self, name: str) -> DataFacts | None:
         """Look into a volume or folder; None if it does not exist. Fails after some seconds if its disk hangs."""
+
+    async def was_written(self, name: str, since: int) -> bool:
+        """Whether a volume or folder may have changed after a time in epoch milliseconds; true if that is unknown."""
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Return those of the absolute `paths` that exist on the engine's host, and whether each has any file."""

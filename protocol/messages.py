@@ -117,7 +117,8 @@ class Kind(IntEnum):
     """Ask a host for its part of a debug bundle: node.capabilities.monitoring.bundles."""
     COMPOSE_CONTAINERS = 88
     """Ask a host for Docker Compose's containers of the named project: node.capabilities.volumes.inventory."""
-    """Ask a host which volumes the named images declare: node.capabilities.volumes.inventory."""
+    VOLUME_WRITES = 95
+    """Ask a host whether volumes were written to after a time: node.capabilities.volumes.inventory."""
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):

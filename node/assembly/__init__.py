@@ -119,6 +119,10 @@ class Node:
     def _list_container_parts(self) -> list[Part]:
         base, host, adapters = self._base, self._host, self._base.adapters
         me, consensus, engine, rng = base.me, base.consensus, adapters.engine, adapters.rng
+
+        def leads() -> bool:
+            return consensus.leads_currently
+
         return [
             *([host.overlay.part] if host.overlay else []),
             *([TunnelHealth(me, consensus, adapters.tunnel_answers, rng).part] if adapters.overlay else []),
@@ -129,7 +133,7 @@ class Node:
             DatabaseWatch(engine).part,
             DiskWatch(me, consensus, engine).part,
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
-            Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng, host.streams.open).part,
+            Redeployer(consensus, leads, adapters.now_ms, rng, host.streams.open, self._data.volumes.was_written).part,
             ImagePuller(me, consensus, engine, seal_private=base.seal_private, fetch=host.images.fetch).part,
             host.manual_builds.part,
             host.contents.part,

@@ -39,17 +39,17 @@ class Display(Protocol):
 
 
 class PlainDisplay:
-    """Prints each line when it changes."""
+    """Prints each line when it appears, wherever it stands among the others."""
 
     def __init__(self) -> None:
-        self._shown: dict[int, str] = {}
+        self._shown: set[str] = set()
 
     def show(self, lines: Sequence[str | Transfer]) -> None:
-        """Print lines that have changed."""
-        for place, line in enumerate(map(str, lines)):
-            if self._shown.get(place) != line:
-                self._shown[place] = line
-                click.echo(line, err=True)
+        """Print the lines that the previous call lacked."""
+        texts = list(map(str, lines))
+        for line in (each for each in texts if each not in self._shown):
+            click.echo(line, err=True)
+        self._shown = set(texts) or self._shown
 
 
 class TerminalDisplay:

@@ -1,6 +1,6 @@
 """Starts releases of a stack and follows them.  The cluster carries a release out, also if the command ends."""
 
-import re
+import math
 import uuid
 from collections.abc import Sequence
 from typing import Any
@@ -16,6 +16,7 @@ Json = dict[str, Any]
 OPEN_STATES = ("deploying", "rolling-back")
 WAIT_TIMEOUT = 360.0
 """Seconds to wait without progress; longer than the cluster's own deadline, so that the outcome is reported."""
+MAX_TIMEOUT = 86_400
 
 
 def list_releases(session: ApiSession, stack: Json) -> list[Json]:
@@ -25,8 +26,9 @@ def list_releases(session: ApiSession, stack: Json) -> list[Json]:
 
 def run_release(session: ApiSession, stack: Json, action: str, body: Json) -> Json:
     """Begin a release with the stack's action `release` or `restorerelease`, and go on as `follow_release`."""
-    key = str(uuid.uuid4())
-    return follow_release(session, session.act("stack", stack["id"], action, {**body, "key": key}), key)
+    key, timeout = str(uuid.uuid4()), session.settings.wait_timeout
+    body = body | {"key": key, "timeout": timeout and math.ceil(min(timeout, MAX_TIMEOUT))}
+    return follow_release(session, session.act("stack", stack["id"], action, body), key)
 
 
 def follow_release(session: ApiSession, stack: Json, key: str) -> Json:
@@ -57,7 +59,7 @@ def follow_release(session: ApiSession, stack: Json, key: str) -> Json:
         outcome = "was superseded" if release["state"] == "superseded" else "has failed"
         what = f"release {release['number']} of {name} {outcome}"
         advice = f"remove the cause and deploy again; `node stack releases {name}` shows the history"
-        if re.search(r"; rolled back to release \d{1,9}, but ", release["message"] or ""):
+        if release["heldBack"]:
             advice += f", and `node stack rollback {name}` offers to take back the rest"
         raise CliError(what, clean(release["message"]), advice, log=tuple(map(clean, release["log"] or ())))
     if release["message"]:

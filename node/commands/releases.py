@@ -38,6 +38,8 @@ class DeployRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """None leaves the isolation of the stack as it is."""
     restores: int = 0
     """The number of the release to which `changes` lead back, and whose files and isolation return; 0 for none."""
+    patience_ms: int = 0
+    """As in `Release`."""
     after: int | None = None
     """The number that the stack's latest release must have, because `changes` were planned from it."""
 
@@ -52,5 +54,6 @@ class AdvanceRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     state: ReleaseState
     ready: int = 0
     message: str = ""
+    held_back: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
     changes: tuple[ServiceCommand, ...] = ()

@@ -23,6 +23,8 @@ lazy from node.engine.tree_sync import CHUNK_BYTES, FileVersion, SyncRecord, rea
 
 MAX_ENTRIES = 1000
 """Most entries that are read, besides a project's own. A folder with more counts as having files that were written."""
+MAX_TIMED_ENTRIES = 500_000
+"""Most entries whose times are read. A folder with more counts as modified."""
 _ABSENT = (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG)
 _CACHE = "__pycache__"
 """Python writes this folder beside any code that it runs, which makes no data of a project's files."""
@@ -39,19 +41,19 @@ class DataInspector:
 
     def inspect(self, client: docker.APIClient, name: str) -> DataFacts | None:
         """Return what is in a volume or folder; None if it does not exist."""
-        if is_folder(name):
-            return self.inspect_folder(name)
         try:
-            volume = client.inspect_volume(name)
+            folder, may_hold_project = _folder_of(client, name)
         except docker.errors.NotFound:
             return None
-        options = volume.get("Options") or {}
-        if volume["Driver"] != "local":
-            return _NOT_LOOKED_AT
-        if not options:
-            return self.inspect_folder(volume["Mountpoint"], may_hold_project=True)
-        is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
-        return self.inspect_folder(options["device"]) if is_bound else _NOT_LOOKED_AT
+        return self.inspect_folder(folder, may_hold_project=may_hold_project) if folder else _NOT_LOOKED_AT
+
+    def was_written(self, client: docker.APIClient, name: str, since: int) -> bool:
+        """Whether a file or folder was modified after a time in epoch milliseconds; true if that cannot be told."""
+        try:
+            folder, _ = _folder_of(client, name)
+            return not folder or any(each > since * 10**6 for each in _times_in(on_host(folder, self._host_root)))
+        except OSError:  # Docker's errors are of this kind too.
+            return True
 
     def inspect_folder(self, folder: str, *, may_hold_project: bool = False) -> DataFacts | None:
         """Return what is in a folder of the host, or in a single file; None if it does not exist."""
@@ -94,6 +96,25 @@ class DataInspector:
         return False
 
 
+def _folder_of(client: docker.APIClient, name: str) -> tuple[str, bool]:
+    """Return the host's folder with the files of a volume, empty if it has none, and whether Docker has made it."""
+    if is_folder(name):
+        return name, False
+    volume = client.inspect_volume(name)
+    options = volume.get("Options") or {}
+    if volume["Driver"] == "local" and not options:
+        return volume["Mountpoint"], True
+    is_bound = volume["Driver"] == "local" and not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+    return options["device"] if is_bound else "", False
+
+
+def _times_in(root: Path) -> Iterator[int]:
+    """Yield when `root` and all that is in it were modified. A folder's time shows that an entry has come or gone."""
+    yield root.stat().st_mtime_ns
+    for _, entry in _walk(root, MAX_TIMED_ENTRIES, with_folders=True) if root.is_dir() else ():
+        yield entry.stat(follow_symlinks=False).st_mtime_ns
+
+
 def _has_files(root: Path) -> bool:
     try:
         return any(_walk(root, MAX_ENTRIES))
@@ -101,10 +122,12 @@ def _has_files(root: Path) -> bool:
         return True
 
 
-def _walk(root: Path, max_entries: int, skipped: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """Yield all that is no folder, with its relative path, except in folders named `skipped`. Follows no link.
+def _walk(
+    root: Path, max_entries: int, skipped: str = "", *, with_folders: bool = False
+) -> Iterator[tuple[str, os.DirEntry[str]]]:
+    """Yield the entries with their relative paths, except in folders named `skipped`. Follows no link.
 
-    Raises OSError, also after `max_entries` entries.
+    Folders are left out unless `with_folders` is set. Raises OSError, also after `max_entries` entries.
     """
     folders, numbers = [""], count(1)
     while folders:
@@ -114,9 +137,9 @@ def _walk(root: Path, max_entries: int, skipped: str = "") -> Iterator[tuple[str
                     raise OSError(f"it has more than {max_entries} entries")
                 if (path := folder + entry.name) in ("lost+found", RECORD_NAME):
                     continue
-                if not entry.is_dir(follow_symlinks=False):
+                if not (is_dir := entry.is_dir(follow_symlinks=False)) or with_folders:
                     yield path, entry
-                elif entry.name != skipped:
+                if is_dir and entry.name != skipped:
                     folders.append(f"{path}/")
 
 

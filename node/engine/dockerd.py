@@ -471,6 +471,11 @@ class DockerEngine:
             return await self._call(lambda client: self._inspector.inspect(client, name), limiter=limiter)
         raise EngineError("failed", f"the file system of {name} does not answer: check that disk or network share")
 
+    async def was_written(self, name: str, since: int) -> bool:
+        """Look at the times of the files, in the thread of `inspect_data`."""
+        limiter = self._inspections.setdefault(name, trio.CapacityLimiter(1))
+        return await self._call(lambda client: self._inspector.was_written(client, name, since), limiter=limiter)
+
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         """Look for paths in the host's file system."""
         return await self._call(lambda client: find_bind_sources(paths, self._inspector), limiter=self._folder_searches)

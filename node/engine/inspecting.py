@@ -97,7 +97,7 @@ def inspect_container(
         out_of_memory=status == "exited" and bool(state.get("OOMKilled")),
         was_stopped=status == "exited" and job_stops.was_stopped(found),
         secrets_version=secrets.version_of(labels.get(UUID_LABEL, "")),
-        warning=secrets.warning_of(labels.get(UUID_LABEL, "")),
+        file_notices=secrets.notices_of(labels.get(UUID_LABEL, "")),
         stop_timeout=found["Config"].get("StopTimeout"),
         anonymous_volumes={each.path: each.name for each in mounts if each not in unwritten},
         has_unwritten_volumes=bool(unwritten),

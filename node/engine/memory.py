@@ -358,6 +358,11 @@ class MemoryEngine:
             self.inodes[name] = next(self._inode_numbers)
         return DataFacts(inode=self.inodes[name], has_files=has_files, is_written=has_files)
 
+    async def was_written(self, name: str, since: int) -> bool:
+        """Files have no times here, so any file counts."""
+        found = await self.inspect_data(name)
+        return found is None or found.has_files
+
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]:
         await self._reach()
         return {path: self.folders[path] for path in paths if path in self.folders}

@@ -28,7 +28,7 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.installation.container import on_host
 from node.model import LaunchConfig, SecretMount
-from node.model.file_trees import FILES_KEPT, MAGIC, NOT_UPDATED, OTHER_VERSION, PAYLOAD_NAME, TreeEntry
+from node.model.file_trees import MAGIC, NOT_UPDATED, PAYLOAD_NAME, FileNotice, TreeEntry
 from node.plan.host.spec import UUID_LABEL
 from node.ports import EngineError
 from node.state.resources.volumes import mounts_with_targets
@@ -127,7 +127,7 @@ class ProjectMounts:
                 with self._locks[each.volume or each.mount.name], _staging_beside(root) as staging:
                     before = read_record(root).version
                     conflict = _update(client, each.mount, secret := secrets / str(each.number), root, staging)
-                    self._secrets.set_warning(uuid, each.number, describe_delivery(each.mount, secret, root, conflict))
+                    self._secrets.set_notices(uuid, each.number, describe_delivery(each.mount, secret, root, conflict))
                     if each.volume and read_record(root).version != before:
                         version = "" if conflict else self._version_for(uuid, each)
                         affected += self._warn_others(client, each.volume, version)
@@ -162,8 +162,10 @@ class ProjectMounts:
             for each in (each for each in self._plan(uuid) if each.volume == volume):
                 with suppress(FileNotFoundError):  # The container has stopped meanwhile.
                     own = self._version_for(uuid, each)
-                    warning = f"{OTHER_VERSION}{each.mount.target}: `node service restart` brings back its own"
-                    self._secrets.set_warning(uuid, each.number, warning if own and own != version else "")
+                    what = f"another container has put its version of the project's files at {each.mount.target}"
+                    text = f"{what}: `node service restart` brings back its own"
+                    is_other = own and own != version
+                    self._secrets.set_notices(uuid, each.number, {"other-version": text} if is_other else {})
             yield other["Id"]
 
 
@@ -236,14 +238,15 @@ def _update(client: docker.APIClient, mount: SecretMount, secret: Path, root: Pa
     return sync_tree(root, staged, in_place=is_file)
 
 
-def describe_delivery(mount: SecretMount, secret: Path, root: Path, conflict: str) -> str:
+def describe_delivery(mount: SecretMount, secret: Path, root: Path, conflict: str) -> dict[FileNotice, str]:
     """Say why `root` lacks the version in the file `secret` after an update with this `conflict`; else empty."""
     if conflict:
         what = "it, or has it open" if mount.kind == "project-file" else ascii(conflict[-80:])
-        return f"{NOT_UPDATED}{mount.target}: a container has written {what}"
+        return {"not-updated": f"{NOT_UPDATED}{mount.target}: a container has written {what}"}
     is_empty = mount.kind == "project-folder" and secret.stat().st_size <= len(MAGIC)
     has_leftovers = is_empty and any(each.is_regular for each in read_record(root).files.values())
-    return f"{FILES_KEPT}{mount.target}" if has_leftovers else ""
+    text = f"the project has nothing, and the files of another release stay, at {mount.target}"
+    return {"kept": text} if has_leftovers else {}
 
 
 def _link_file(root: Path, staging: Path) -> None:

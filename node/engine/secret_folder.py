@@ -16,12 +16,13 @@ import msgspec
 
 from node.engine.selinux import label_for_containers
 from node.model import SecretMount
+from node.model.file_trees import FileNotice
 from node.model.folder_archives import ArchiveEntry, read_archive
 from node.ports import EngineError, SecretFiles
 
 IN_MEMORY = ("tmpfs", "ramfs")
 VERSION_FILE = "version"
-WARNING_SUFFIX = ".warning"
+NOTICES_SUFFIX = ".notices"
 FOLDER_SUFFIX = ".d"
 """The name suffix of a secret that is unpacked as a folder."""
 
@@ -71,17 +72,19 @@ class SecretFolder(msgspec.Struct, frozen=True):
         except FileNotFoundError, ValueError:
             return 0
 
-    def set_warning(self, uuid: str, number: int, text: str) -> None:
-        """Note what is wrong with a container's mount of project files until its next start; "" if nothing is."""
-        (self.folder_of(uuid) / f"{number}{WARNING_SUFFIX}").write_text(text, "utf-8")
+    def set_notices(self, uuid: str, number: int, notices: dict[FileNotice, str]) -> None:
+        """Note what is wrong with a container's mount of project files, until its next start."""
+        (staged := self.folder_of(uuid) / f"{number}.staged").write_bytes(msgspec.json.encode(notices))
+        staged.replace(staged.with_suffix(NOTICES_SUFFIX))
 
-    def warning_of(self, uuid: str) -> str:
-        """Return the warnings of a container's mounts in one line, or ""."""
-        try:
-            files = sorted(self.folder_of(uuid).glob(f"*{WARNING_SUFFIX}"))
-            return "; ".join(filter(None, (each.read_text("utf-8") for each in files)))
-        except FileNotFoundError:
-            return ""
+    def notices_of(self, uuid: str) -> dict[FileNotice, str]:
+        """Return the notices of a container's mounts, with one line for each kind."""
+        found: dict[FileNotice, str] = {}
+        with suppress(FileNotFoundError):
+            for file in sorted(self.folder_of(uuid).glob(f"*{NOTICES_SUFFIX}")):
+                for code, text in msgspec.json.decode(file.read_bytes(), type=dict[FileNotice, str]).items():
+                    found[code] = f"{found[code]}; {text}" if code in found else text
+        return found
 
     def drop(self, besides: Collection[str]) -> None:
         """Delete the files of all containers whose uuid is not in `besides`; if that is empty, the root folder too."""

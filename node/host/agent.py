@@ -164,6 +164,7 @@ class Agent:
         self._is_leaving: bool = False
         self._started_at = inf
         self._has_caught_up = False
+        self._returned_at: int | None = None
         self._report_again_at = 0.0
         self._pulls: dict[str, trio.CancelScope] = {}
         """Running pulls, by the key of their container."""
@@ -323,6 +324,7 @@ class Agent:
         is_current = self._consensus.is_current
         has_caught_up = self._may_start_containers(state)
         may_run = (self._ready is None or self._ready.is_set()) and has_caught_up
+        self._returned_at = self._returned_at or (now if may_run else None)
         containers = await self._judge_exits(state, containers)
         plan = await in_slices(
             host_steps(
@@ -336,6 +338,7 @@ class Agent:
                 host_search=self._host_search(),
                 problems=self._balancers.problems() if self._balancers else None,
                 quiesced=quiesced,
+                returned_at=self._returned_at,
             )
         )
         self._errors.note(plan.failures)

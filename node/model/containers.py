@@ -9,6 +9,7 @@ from typing import Literal
 import msgspec
 
 from node.model.builds import ImageBuild
+from node.model.file_trees import FileNotice
 from node.model.health import EngineHealth, Health, HealthCheck
 from node.model.launch import LaunchConfig
 from node.model.row import StatefulRow
@@ -86,11 +87,23 @@ class ContainerStatus(
     """How often the kernel has killed one of its processes for lack of memory. A burst counts once."""
     oom_killed_at: int = 0
     """The time of the last such kill, in milliseconds since the epoch."""
+    file_notices: dict[FileNotice, str] = {}
+    """Which mounts lack its version of the project's files, and why. `message` has these texts too."""
 
     @property
     def has_only_exited(self) -> bool:
         """Whether the container has exited, and its host's last step for it, such as a restart, did not fail."""
         return self.status == "exited" and not self.step_failed
+
+
+class Crash(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A run of a container that has ended with an error, although nobody had asked it to stop."""
+
+    exit_code: int
+    at: int
+    """When the cluster learnt of it."""
+    run_ms: int
+    """How long the container had run."""
 
 
 JobStop = Literal["", "by-hand", "after-end"]
@@ -151,6 +164,8 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     """Why this job is stopped (node.state.jobs.kind_of_stop); empty if it is not a stopped job."""
     completions: int = 0
     """How often it has ended by itself with 0 soon after its start, as a job does."""
+    crash: Crash | None = None
+    """Its last crash."""
     first_started: int | None = None
     """When the container first ran; None as long as `seen.started` still holds that time."""
     version_stamp: int = 0

@@ -19,12 +19,16 @@ MAX_LEVELS = 64
 """Maximum number of parts in a path."""
 MAX_HEADER_BYTES = 16 << 20
 """Maximum size of all JSON lines of an archive."""
+
+FileNotice = Literal["not-updated", "other-version", "kept"]
+"""Why a mount lacks its container's version of the project's files.
+
+- `not-updated`: the change would have overwritten data.
+- `other-version`: the volume was updated for another container.
+- `kept`: the project has nothing there, and the files of an earlier release stay.
+"""
 NOT_UPDATED = "the project's changes are not applied to "
-"""The start of a container's message if a change would overwrite data; the mount's target and a colon follow."""
-OTHER_VERSION = "another container has put its version of the project's files at "
-"""The start of a running container's message if its volume was updated for another container; the target follows."""
-FILES_KEPT = "the project has nothing, and the files of another release stay, at "
-"""The start of a container's message if its volume has project files that its version lacks; the target follows."""
+"""The start of the text of the notice `not-updated`; the mount's target and a colon follow."""
 
 TreePath = Annotated[
     str, msgspec.Meta(max_length=4096, pattern=rf"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){{1,{MAX_LEVELS}}}\Z")

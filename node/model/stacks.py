@@ -78,6 +78,10 @@ class Release(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields=
     """The number of the release to which a user has rolled back with this one; 0 for a new deployment."""
     message: str = ""
     """Why the release has not succeeded, or a warning about a release that has."""
+    patience_ms: int = 0
+    """How long its author waits without progress. The cluster does not give up before that."""
+    held_back: tuple[str, ...] = ()
+    """The names of the services that its automatic rollback has left as they were, for the sake of their data."""
     log: tuple[str, ...] = ()
     """The last output of the container that made it fail."""
 

@@ -34,6 +34,13 @@ RELEASE_KEY = define(
     valid_chars="a-zA-Z0-9-",
     description="a unique identifier of your choice, by which you find the release in the stack's `releases`",
 )
+PATIENCE = define(
+    "int",
+    CREATE | NULLABLE,
+    min=0,
+    max=86_400,
+    description="seconds for which the release may make no progress, as when no host has room, before it can fail",
+)
 
 
 class ReleaseRow(NamedTuple):
@@ -71,6 +78,7 @@ def _values(call: Call, row: ReleaseRow) -> Values:
         "commitAuthor": release.commit_author or None,
         "commitSubject": release.commit_subject or None,
         "created": release.began,
+        "heldBack": list(release.held_back),
         "log": list(release.log),
         "restores": release.restores or None,
         "services": [_service_values(call.state.services.get(each.id), each) for each in release.services],
@@ -146,6 +154,7 @@ def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
             changes=tuple(changes),
             retired=tuple(retired),
             is_isolated=data.get("isolated"),
+            patience_ms=1000 * (data.get("timeout") or 0),
         )
 
     return build
@@ -214,6 +223,7 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
         commit_subject=target.commit_subject,
         changes=tuple(plan.changes),
         restores=target.number,
+        patience_ms=1000 * (data.get("timeout") or 0),
         after=latest_number(stack),
     )
 
@@ -239,6 +249,9 @@ RELEASES = (
             "commitAuthor": define("string", NULLABLE, description="known only if the stack follows a branch"),
             "commitSubject": define("string", NULLABLE, description="known only if the stack follows a branch"),
             "created": define("date"),
+            "heldBack": define(
+                "array[string]", description="the services that the automatic rollback has spared because of their data"
+            ),
             "log": define("array[string]", is_private=True, description="the last output of the failed container"),
             "restores": define("int", NULLABLE, description="the number of the release to which it rolls back"),
             "services": define(
@@ -272,6 +285,7 @@ RELEASES = (
             "key": RELEASE_KEY,
             "pull": define("boolean", CREATE, description="whether upgrades resolve the tags of unchanged images anew"),
             "steps": define("array[releaseStep]", CREATE),
+            "timeout": PATIENCE,
         },
         acl={"admin": "c", "project": "c"},
     ),
@@ -294,6 +308,7 @@ RELEASES = (
             ),
             "key": RELEASE_KEY,
             "number": define("int", CREATE | NULLABLE, min=1, description="by default the release that served last"),
+            "timeout": PATIENCE,
         },
         acl={"admin": "c", "project": "c"},
     ),

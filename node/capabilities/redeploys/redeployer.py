@@ -6,7 +6,7 @@ permissions, so that a refusal becomes the outcome.
 
 import uuid
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 from random import Random
@@ -15,9 +15,9 @@ import trio
 from msgspec.structs import replace
 
 from node.capabilities.redeploys.plan import RedeployMove, has_redeploy, outcome, plan_redeploy
-from node.capabilities.redeploys.rollbacks import StackView
+from node.capabilities.redeploys.rollbacks import StackView, WriteQuery
 from node.commands import AdvanceRedeploy, AdvanceRelease, SingleCommand
-from node.model import Container, RedeployRequest, RefusedError, Release, Stack
+from node.model import Container, Host, RedeployRequest, RefusedError, Stack
 from node.parts import Part
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
@@ -46,6 +46,8 @@ class Redeployer:
     rng: Random
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]] | None = None
     """Opens a stream to the host with the given id.  Without it, failed releases have no log."""
+    was_written: Callable[[Host, Collection[str], int], Awaitable[bool]] | None = None
+    """Asks a host whether volumes have changed since a time.  Without it, any image that has started has written."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     _views: dict[int, StackView] = field(default_factory=dict)
     """The latest view of each busy stack, by id.  Building one scans all containers, so it is kept with its state."""
@@ -71,34 +73,52 @@ class Redeployer:
             else:
                 await self.wakeup.wait(at_most=IDLE_INTERVAL, min_interval=MIN_IDLE_INTERVAL)
 
-    def _plan_release(self, stack_id: int) -> tuple[Release, ReleaseStep] | None:
-        state = self.replica.state
+    def _plan_release(self, stack_id: int, unwritten: frozenset[int]) -> ReleaseStep | None:
+        state, view = self.replica.state, self._views.get(stack_id)
         stack = state.stacks.get(stack_id)
-        if stack is None or (release := stack.open_release) is None:
+        if stack is None or stack.open_release is None:
             return None
-        if stack_id not in self._views or self._views[stack_id].state is not state:
-            self._views[stack_id] = StackView(state, stack)
-        step = plan_release(self._views[stack_id], release, self.now_ms())
-        return step and (release, step)
+        if view is None or view.state is not state or view.unwritten != unwritten:
+            view = self._views[stack_id] = StackView(state, stack, unwritten)
+        return plan_release(view, stack.open_release, self.now_ms())
 
-    def _is_still_planned(self, command: AdvanceRelease) -> bool:
+    def _is_still_planned(self, command: AdvanceRelease, unwritten: frozenset[int]) -> bool:
         """Whether the present state calls for the same step.  Its message may differ, as it can name elapsed time."""
-        planned = self._plan_release(command.id)
-        return planned is not None and replace(planned[1].command, message=command.message) == command
+        planned = self._plan_release(command.id, unwritten)
+        return planned is not None and replace(planned.command, message=command.message) == command
 
     async def _advance_release(self, stack_id: int) -> None:
-        if (planned := self._plan_release(stack_id)) is None:
+        unwritten = frozenset[int]()
+        if (planned := self._plan_release(stack_id, unwritten)) is None:
             return
-        release, (command, culprit) = planned
-        log = () if culprit is None else await self._read_log(culprit)
-        if culprit is not None and not self._is_still_planned(command):
-            return  # A service may have started on its data meanwhile.
+        release, log = self.replica.state.stacks[stack_id].releases[-1], tuple[str, ...]()
+        if planned.culprit is not None or planned.queries:
+            log = () if planned.culprit is None else await self._read_log(planned.culprit)
+            unwritten = await self._find_unwritten(planned.queries)
+            # A service may have started on its data meanwhile.
+            before, planned = planned.command, self._plan_release(stack_id, unwritten)
+            if planned is None or (planned.command.number, planned.command.state) != (before.number, before.state):
+                return
         try:
-            await self.replica.submit(_on_behalf(replace(command, log=log), release))
+            await self.replica.submit(_on_behalf(replace(planned.command, log=log), release))
         except RefusedError as refusal:
-            if self._is_still_planned(command):
-                await self.replica.submit(give_up(replace(command, log=log), str(refusal)))
+            if self._is_still_planned(planned.command, unwritten):
+                await self.replica.submit(replace(give_up(planned, str(refusal)), log=log))
         self.wakeup.set()
+
+    async def _find_unwritten(self, queries: Sequence[WriteQuery]) -> frozenset[int]:
+        """Return the services about whose data each host says that it is unchanged."""
+        unwritten = {each.service_id for each in queries}
+
+        async def ask(query: WriteQuery) -> None:
+            host = self.replica.state.hosts.get(query.host_id)
+            if host is None or self.was_written is None or await self.was_written(host, query.names, query.since):
+                unwritten.discard(query.service_id)
+
+        async with trio.open_nursery() as nursery:
+            for query in queries:
+                nursery.start_soon(ask, query)
+        return frozenset(unwritten)
 
     async def _read_log(self, row: Container) -> tuple[str, ...]:
         """Return the last lines of a container's log; none if it has passwords in its settings, which it may quote."""

@@ -2,18 +2,27 @@
 
 Pure. All times are taken from the state, so a change of leader does not matter. Only the services that the release has
 changed are judged, and an unrelated failure does not undo a fix. The progress deadline follows Nomad's deployments.
+
+A crash fails the release. Only if another of its services was down at the time does the container get another chance,
+since many programs exit until their database is up. It must then outlast the run that crashed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from node import commands as c
-from node.capabilities.redeploys.rollbacks import StackView, is_completed_job, may_convert_data, plan_rollback
+from node.capabilities.redeploys.rollbacks import (
+    StackView,
+    WriteQuery,
+    is_completed_job,
+    may_convert_data,
+    plan_rollback,
+    write_queries,
+)
 from node.lists import abbreviate
-from node.model import STEADY_MS, Container, Release, Service
-from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
+from node.model import STEADY_MS, Container, Crash, Release, Service
 from node.state.builds import is_current_version
 from node.state.jobs import has_ended, is_job
 from node.state.launch_history import version_numbered
@@ -28,11 +37,13 @@ DEADLINE_MS = 300_000
 LONGEST_MS = 3_600_000
 """Time without progress after which a release fails in any case.  A first import is then left to go on."""
 STUCK_MS = 30_000
-"""Time without progress after which a release fails if no host has room for one of its containers."""
+"""Time without progress, beyond its author's patience, after which a release fails if no host has room."""
 GRACE_MS = 8000
 """How long a container may fail to start, and how long it may crash after another service has come up."""
 MAX_STARTS = 3
-"""Number of starts after which a container that exits again is in a crash loop."""
+"""Number of starts after which a job that fails again, or a server that ends with 0 again, has failed."""
+MAX_PROBATION_MS = 120_000
+"""The longest time for which a container must run after a crash."""
 
 
 class ReleaseStep(NamedTuple):
@@ -41,6 +52,10 @@ class ReleaseStep(NamedTuple):
     command: c.AdvanceRelease
     culprit: Container | None = None
     """The container that made the release fail, whose log is to be added to the command."""
+    failure: str = ""
+    """Why the release has failed, if this step begins its rollback."""
+    queries: Sequence[WriteQuery] = ()
+    """What hosts could say about the services that the rollback holds back; see `StackView.unwritten`."""
 
 
 class _Failure(NamedTuple):
@@ -61,15 +76,44 @@ def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | N
         return None
     watched = [row for row in watched if STATE_TRAITS[row.state].runs and row.id not in release.retired]
     waiting = [row for row in watched if not _serves(view, row, now) or _is_withdrawn(row, release)]
+    if crash := _find_crash(view, release, watched):
+        return _roll_back(view, release, step, crash)
     if not waiting:
         removals = (c.RemoveService(id=each) for each in release.retired if each in view.services)
         notes = _describe_other_files(view), _describe_old_files(view, watched), _describe_kept_secrets(view, release)
-        warning = "; ".join(filter(None, notes))
+        warning = "; ".join(filter(None, (*notes, _describe_early_crashes(view, release, watched))))
         return ReleaseStep(replace(step, state="succeeded", message=warning, changes=(*confirmations, *removals)))
     if (ready := sum(is_container_ready(each) for row in watched for each in view.present(row))) > release.ready:
         return ReleaseStep(replace(step, ready=ready))
     failure = _find_broken_container(view, release, waiting, now) or _find_stuck_service(view, release, waiting, now)
-    return failure and ReleaseStep(_roll_back(view, release, replace(step, message=failure.why)), failure.culprit)
+    return failure and _roll_back(view, release, step, failure)
+
+
+def _crashed(view: StackView, release: Release, services: Sequence[Service]) -> Iterator[tuple[Container, Crash]]:
+    """Yield the servers that have crashed during a release, unless an outage of their host may be the reason."""
+    for row in (row for each in services for row in view.present(each) if row.crash and _is_up(view, row)):
+        is_own_fault = (view.state.hosts[row.host_id or 0].since or 0) <= max(row.created, release.began)
+        if row.crash and row.crash.at >= release.began and is_own_fault and not is_job(row):
+            yield row, row.crash
+
+
+def _find_crash(view: StackView, release: Release, watched: Sequence[Service]) -> _Failure | None:
+    """Find a crash that no other service excuses: none has had a gap."""
+    with_gap = {row.id for row in watched if row.upgrade is None or not row.upgrade.start_first}
+    for row, crash in _crashed(view, release, watched):
+        if with_gap <= {row.service_id}:
+            return _crash_failure(row, crash)
+    return None
+
+
+def _crash_failure(row: Container, crash: Crash) -> _Failure:
+    why = ": out of memory" if row.seen.oom_kills else ""
+    return _Failure(f"{row.title} has crashed with exit code {crash.exit_code}{why}", row)
+
+
+def _describe_early_crashes(view: StackView, release: Release, watched: Sequence[Service]) -> str:
+    names = abbreviate([row.title for row, _ in _crashed(view, release, watched)], MAX_NAMED)
+    return names and f"{names} crashed until the other services were up: name those in `depends_on`"
 
 
 def _describe_old_files(view: StackView, services: Sequence[Service]) -> str:
@@ -90,16 +134,12 @@ def _has_new_image(view: StackView, row: Service) -> bool:
 
 def _describe_other_files(view: StackView) -> str:
     """Name the services whose volumes lack their version of the project's files; unchanged ones may share a volume."""
-    reports = ((each.name, row.seen.message or "") for each in view.services.values() for row in view.present(each))
-    parts = {(name, part) for name, message in reports for part in message.split("; ")}
+    rows = ((each.name, row) for each in view.services.values() for row in view.present(each))
+    notices = {(name, code, text) for name, row in rows for code, text in row.seen.file_notices.items()}
     # A folder of data is missing in most checkouts, so that is news only in a release that changes files.
     before = {one.name: one.secrets for each in view.stack.good_releases[:1] for one in each.services}
     changed = {each.name for each in view.stack.releases[-1].services if each.secrets != before.get(each.name)}
-    return "; ".join(
-        f"{name}: {part}"
-        for name, part in sorted(parts)
-        if part.startswith((NOT_UPDATED, OTHER_VERSION)) or (part.startswith(FILES_KEPT) and name in changed)
-    )
+    return "; ".join(f"{name}: {text}" for name, code, text in sorted(notices) if code != "kept" or name in changed)
 
 
 def _describe_kept_secrets(view: StackView, release: Release) -> str:
@@ -152,6 +192,7 @@ def _unrequested_starts(row: Container) -> int:
 def _is_steady(row: Container, now: int) -> bool:
     """Whether a container has run for long enough.  A quick restart shows only in the time that its host reports."""
     needed = GRACE_MS if _unrequested_starts(row) > 1 else STEADY_MS
+    needed += min(row.crash.run_ms * 3 // 2, MAX_PROBATION_MS) if row.crash else 0
     return has_ended(row) or all(abs(now - (at or 0)) >= needed for at in (row.since, row.seen.started))
 
 
@@ -159,6 +200,9 @@ def _find_broken_container(view: StackView, release: Release, waiting: Sequence[
     """Find a container that will not recover.  Many programs fail until their database is up, and get time for that."""
     rows = [row for each in waiting for row in view.present(each) if _is_up(view, row) and not row.seen.quiesced_for]
     starting = {row.service_id for row in rows if _is_starting(row)}
+    for row, crash in _crashed(view, release, waiting):
+        if crash.at - crash.run_ms >= release.progressed_at + GRACE_MS and starting <= {row.service_id}:
+            return _crash_failure(row, crash)
     for row in rows:
         seen, is_alone = row.seen, len(release.watched) == 1
         had_chance = is_alone or (seen.started or 0) >= release.progressed_at + GRACE_MS
@@ -209,20 +253,20 @@ def _find_stuck_service(view: StackView, release: Release, waiting: Sequence[Ser
         if _is_withdrawn(service, release):
             return _Failure(f"{service.name}: {service.upgrade_failure}")
         pauses = service.upgrade.interval_ms + service.upgrade.monitor_ms if service.upgrade else 0
-        if not is_busy and idle >= (STUCK_MS if service.is_stuck else DEADLINE_MS) + pauses:
+        limit = max(release.patience_ms + STUCK_MS, 0 if service.is_stuck else DEADLINE_MS)
+        if not is_busy and idle >= limit + pauses:
             unready = next((row for row in view.present(service) if not is_container_ready(row)), None)
             why = f"{service.name} has made no progress for {idle // 1000} s: {service.message or service.state}"
             return _Failure(why, unready)
     return None
 
 
-def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.AdvanceRelease:
+def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease, failure: _Failure) -> ReleaseStep:
     good = next(iter(view.stack.good_releases), None)
     if good is None:
-        confirmations = (c.FinishUpgrade(id=row.id) for row in view.services.values() if row.state == "upgraded")
-        return replace(
-            step, state="failed", changes=tuple(each for each in confirmations if each.id in release.watched)
-        )
+        upgraded = (row for row in view.services.values() if row.state == "upgraded" and row.id in release.watched)
+        confirmations = tuple(c.FinishUpgrade(id=row.id) for row in upgraded)
+        return ReleaseStep(replace(step, state="failed", message=failure.why, changes=confirmations), failure.culprit)
     plan = plan_rollback(view, good, release.watched, downgrades=False)
     exceptions = [f"{name} {why}" for name, why in plan.kept.items()] + plan.obstacles
     exceptions += (
@@ -231,7 +275,10 @@ def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease) -> c.A
     outcome = f"rolled back to release {good.number}" + (f", but {'; '.join(exceptions)}" if exceptions else "")
     outcome += f"; that removes the restriction {', '.join(plan.lifted)}" if plan.lifted else ""
     outcome = "; ".join((outcome, *plan.unpinned))
-    return replace(step, state="rolling-back", message=f"{step.message}; {outcome}", changes=tuple(plan.changes))
+    step = replace(step, state="rolling-back", message=f"{failure.why}; {outcome}", changes=tuple(plan.changes))
+    kept = (row for row in view.services.values() if row.name in plan.kept)
+    queries = [query for row in kept for query in write_queries(view, row, good)]
+    return ReleaseStep(replace(step, held_back=(*plan.kept | plan.unmounts,)), failure.culprit, failure.why, queries)
 
 
 def _end_rollback(
@@ -251,9 +298,10 @@ def _has_failed(row: Container) -> bool:
     return is_container_failing(row) or (has_ended(row) and bool(row.seen.exit_code))
 
 
-def give_up(step: c.AdvanceRelease, refusal: str) -> c.AdvanceRelease:
-    """Return the command that ends a release whose next `step` the state machine has refused."""
-    why = step.message.rpartition("; rolled back to")[0] if step.state == "rolling-back" else step.message
+def give_up(planned: ReleaseStep, refusal: str) -> c.AdvanceRelease:
+    """Return the command that ends a release whose next step the state machine has refused."""
+    step = planned.command
+    why = planned.failure or step.message
     what = "rolled back" if step.state == "rolling-back" else "finished"
     message = "; ".join(filter(None, (why, f"it could not be {what}: {refusal}")))
     return replace(step, state="failed", message=message, changes=())

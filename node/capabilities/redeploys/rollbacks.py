@@ -1,8 +1,8 @@
 """Plans the commands that take a stack back to one of its releases, automatically or at a user's request.  Pure.
 
 A rollback never removes a service or runs a completed job again: an old migration may fail on a new schema. Once a
-newer image of any service has started on a volume, an earlier one returns to it only with consent. A volume that was
-added since is unmounted only with consent that names it.
+newer image of any service may have written to the volume of a sole writer, an earlier one returns to it only with
+consent. A volume that was added since is unmounted only with consent that names it.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -43,9 +43,10 @@ from node.state.resources.volumes import (
     sources_of,
 )
 from node.state.rules.clashes import can_start_first
+from node.state.rules.databases import is_known_server
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data, lacking_consent, unwritten_sources, volumes_in_use
-from node.state.rules.single_writer import write_same_data
+from node.state.rules.single_writer import is_sole_writer, write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
@@ -59,6 +60,8 @@ class StackView:
 
     state: State
     stack: Stack
+    unwritten: frozenset[int] = frozenset()
+    """The services whose hosts have found no write to their data since their old containers stopped."""
 
     @cached_property
     def services(self) -> Mapping[int, Service]:
@@ -111,6 +114,15 @@ class DataUse(NamedTuple):
 
     source: str
     image: str
+
+
+class WriteQuery(NamedTuple):
+    """Asks a host whether a service's volumes and folders have changed after a time on the host's own clock."""
+
+    service_id: int
+    host_id: int
+    names: tuple[str, ...]
+    since: int
 
 
 DataUsers = dict[str, dict[str, str]]
@@ -338,6 +350,10 @@ def _index_by_source(uses: Mapping[DataUse, str]) -> DataUsers:
 
 def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, later: DataUsers) -> str:
     """Say why a service needs consent to return to `released`, given the `later` uses of data; else empty."""
+    versions = (row, version_numbered(row, released.version) or row)
+    configs = (replace(row, launch=each.launch, sidekicks=each.sidekicks) for each in versions)
+    if row.id in view.unwritten or not any(is_sole_writer(each, _anonymous_paths(view, row)) for each in configs):
+        return ""
     if _has_used_data(view, row, released):
         return "keeps its new image, which has started on its data"
     # An image that is meant to run at present does not return to the data.
@@ -350,6 +366,32 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
         if name := next((name for image, name in users if image != own.image), None):
             return f"does not go back, since {name} has started another image on its data"
     return ""
+
+
+def write_queries(view: StackView, row: Service, target: Release) -> list[WriteQuery]:
+    """Return what the hosts must deny to prove that a service's data is as `target` has left it; empty if they cannot.
+
+    A database server that runs may write at any moment, so that no answer would hold.
+    """
+    released = next((each for each in target.services if each.id == row.id), None)
+    if released is None or row.upgrade is None or not _has_old_containers(row, released):
+        return []
+    rows = view.containers[row.id]
+    old = [each for each in rows if not row.upgrade.made(each.create_index)]
+    new = [each for each in rows if row.upgrade.made(each.create_index)]
+    if any(is_known_server(each.launch) and each.seen.status == "running" for each in new):
+        return []
+    queries = []
+    for host_id in sorted({each.host_id or 0 for each in new}):
+        ends = [each.seen.finished for each in old if each.host_id == host_id and each.seen.status != "running"]
+        if not any(ends):
+            return []
+        own = [each for each in rows if each.host_id == host_id]
+        names = {name for each in own for name in (*_written_sources(each.launch), *anonymous_data(each).values())}
+        starts = (each.first_started or each.seen.started for each in new if each.host_id == host_id)
+        since = min(filter(None, (max(filter(None, ends)), *starts)))
+        queries.append(WriteQuery(row.id, host_id, tuple(sorted(names)), since))
+    return queries
 
 
 def _added_data(

@@ -35,6 +35,7 @@ SIZES_TIMEOUT = 2.0
 """Seconds that a listing waits for fresh sizes before it uses those of the previous measurement."""
 REPLY_TIMEOUT = 3.0
 REMOVE_TIMEOUT = 25.0
+WRITES_TIMEOUT = 10.0
 PAUSE_FACTOR = 9
 """The least pause between two measurements of the sizes, as a multiple of the last measurement's duration."""
 MAX_ASKED = 100
@@ -53,6 +54,14 @@ FIND_COMPOSE_CONTAINERS = Rpc(
 """Searches as `VolumeInventory.find_compose_containers` does, for the name of a project."""
 REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
 """Removes a volume by name.  Returns why Docker has refused, or an empty string."""
+FIND_WRITES = Rpc(
+    Kind.VOLUME_WRITES,
+    msgpack_codec(tuple[list[str], int]),
+    msgpack_codec(bool),
+    timeout=WRITES_TIMEOUT,
+    errors=(EngineError,),
+)
+"""Asks as `VolumeInventory.was_written` does."""
 
 
 class VolumeEngine(Protocol):
@@ -61,6 +70,8 @@ class VolumeEngine(Protocol):
     async def list_volumes(self) -> tuple[EngineVolume, ...]: ...
 
     async def find_folders(self, paths: Collection[str]) -> Mapping[str, bool]: ...
+
+    async def was_written(self, name: str, since: int) -> bool: ...
 
     async def find_empty_volumes(self, names: Collection[str]) -> Collection[str]: ...
 
@@ -91,7 +102,7 @@ class VolumeInventory:
     def part(self) -> Part:
         """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = LIST_VOLUMES.serve(self._handle_listing) | REMOVE_VOLUME.serve(self._handle_removal)
-        handlers |= FIND_COMPOSE_CONTAINERS.serve(self._handle_compose_search)
+        handlers |= FIND_COMPOSE_CONTAINERS.serve(self._handle_compose_search) | FIND_WRITES.serve(self._handle_writes)
         return Part("volumes", self.run, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -139,6 +150,10 @@ class VolumeInventory:
         """
         return await FIND_COMPOSE_CONTAINERS.gather(self.link, hosts, project)
 
+    async def was_written(self, host: Host, names: Collection[str], since: int) -> bool:
+        """Whether one of a host's volumes and folders may have changed after `since`; true without an answer."""
+        return (await FIND_WRITES.gather(self.link, [host], (sorted(names), since))).get(host.id, True)
+
     async def remove(self, host: Host, name: str) -> None:
         """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
         try:
@@ -148,6 +163,13 @@ class VolumeInventory:
         if refusal:
             raise EngineError("failed", refusal[:1000])
         self._known.get(host.id, {}).pop(name, None)
+
+    async def _handle_writes(self, caller: PeerCaller, request: tuple[list[str], int]) -> bool:
+        names, since = request
+        for name in names:
+            if await self.engine.was_written(name, since):
+                return True
+        return False
 
     async def _handle_removal(self, caller: PeerCaller, name: str) -> str:
         try:

@@ -50,6 +50,7 @@ from node.plan.host.shared_namespaces import (
 )
 from node.plan.host.slots import Slots
 from node.plan.host.spec import DOCKER_NAME_PREFIX, ipv6_warning, render_spec, runs_haproxy
+from node.plan.host.start_order import POLL_MS, StartOrder
 from node.plan.host.stop_delays import StopDelays
 from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure
@@ -159,6 +160,7 @@ def host_steps(
     host_search: tuple[str, ...] = (),
     problems: Mapping[str, str] | None = None,
     quiesced: Mapping[str, Quiescence] | None = None,
+    returned_at: int | None = None,
 ) -> Steps[HostPlan]:
     """Compute a host's plan, yielding to let other tasks run. The plan of a removed host is empty.
 
@@ -167,6 +169,7 @@ def host_steps(
     `may_run` is false or the host has leftovers, containers are only stopped and removed. New containers inherit the
     DNS search domains in `host_search`. `problems` maps uuids of running containers to warnings to report.
     `quiesced` has the containers that a backup or restore has paused or stopped, by their ids in Docker.
+    `returned_at` is as in `StartOrder`.
     """
     host, mounts = state.hosts.get(host_id), InheritedMounts(state)
     if host is None or host.removed is not None:
@@ -176,7 +179,7 @@ def host_steps(
     known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
     slots, twins = Slots(state, running), Twins(state, known, running, now)
-    sharing = shared_namespaces_of(rows, known)
+    sharing, order = shared_namespaces_of(rows, known), StartOrder(state, known, returned_at, now)
     yield
     actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), StopDelays(state), HostSecrets(state, host)
     actions.wait_for_leftovers(_leftovers(rows, known, strays if state_is_current else ()))
@@ -186,10 +189,10 @@ def host_steps(
         yield
         there, attempt = known.get(uuid), memory.attempt(uuid)
         try:
-            twin_wait = yield from twins.holds_back(row)
-            actions.waits += [now + TWIN_POLL_MS] if twin_wait else []
+            twin_wait, awaited = (yield from twins.holds_back(row)), order.awaited_by(row)
+            actions.waits += [now + POLL_MS] if awaited else [now + TWIN_POLL_MS] if twin_wait else []
             if not actions.kills(row, there) and actions.has_room_for(uuid):
-                shared, is_held = sharing.get(uuid), bool(twin_wait) or slots.holds_back(row)
+                shared, is_held = sharing.get(uuid), bool(twin_wait or awaited) or slots.holds_back(row)
                 step = _next_step(state, row, there, attempt, now, is_held=is_held, shared=shared)
                 step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
                 step = _with_recreation(step, row, there, state)
@@ -198,7 +201,7 @@ def host_steps(
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
                 slots.note(row, actions.take(stop_delays.delay(_with_data_checks(step, row, state, mounts), row, now)))
-            seen = _status_of(state, host, row, there, attempt, problems or {})
+            seen = _with_awaited(_status_of(state, host, row, there, attempt, problems or {}), awaited)
             seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_wait)
         except Exception as error:
             failures.append(Failure(f"container {row.name} (1i{row.id})", error))
@@ -691,6 +694,10 @@ def _with_quiesce_reason(seen: ContainerStatus, quiesced: Mapping[str, Quiescenc
     return msgspec.structs.replace(seen, quiesced_for=reason, message=f"{how} for a {reason}" if how else seen.message)
 
 
+def _with_awaited(seen: ContainerStatus, name: str | None) -> ContainerStatus:
+    return msgspec.structs.replace(seen, message=f"waits for {name}, on which it depends") if name else seen
+
+
 def _with_twin_error(seen: ContainerStatus, wait: TwinWait | None) -> ContainerStatus:
     if wait is None or (error := wait.message) is None or seen.quiesced_for:
         return seen
@@ -743,11 +750,13 @@ def observe(
     has_failed = attempt.error is not None and there.status == "created" and attempt.taken_address is None
     exit_code = there.exit_code if there.status == "exited" else None
     untracked = UNTRACKED_VOLUME_WARNING if there.has_untracked_volumes and not may_lose_data(row.launch) else None
+    notices = {code: text[:MAX_MESSAGE] for code, text in there.file_notices.items()}
     return ContainerStatus(
         status="error" if has_failed else there.status,
         external_id=there.external_id,
         exit_code=NO_PROGRAM if has_failed and attempt.error_code == "no-program" else exit_code,
-        message="; ".join(filter(None, (message or warning, there.warning[:MAX_MESSAGE], untracked))) or None,
+        message="; ".join(filter(None, (message or warning, *notices.values(), untracked))) or None,
+        file_notices=notices,
         started=there.started,
         starts=count_starts(row, there),
         paused=there.is_paused,

@@ -105,6 +105,13 @@ def _unshared(launch: LaunchConfig, declared: Collection[str]) -> Iterator[str]:
         yield from (name for name in written_sources(launch) if name not in shared)
 
 
+def is_sole_writer(service: ServiceConfig, anonymous: Collection[str]) -> bool:
+    """Whether a service has data that two of its versions never use at once; `anonymous` has such volumes' paths."""
+    launches = effective_launches(service.launch, service.sidekicks)
+    unshared = (name for each in launches for name in _unshared(each, service.shared_volumes))
+    return any(unshared) or (bool(anonymous) and not _shares_everything(launches))
+
+
 def _replicas_share(service: ServiceConfig, shared_folders: Collection[str], stack: str) -> Iterator[tuple[str, bool]]:
     """Yield each volume that the replicas of a service must not share but would, and whether it is a database's."""
     launches = effective_launches(service.launch, service.sidekicks)

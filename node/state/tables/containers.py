@@ -26,6 +26,7 @@ from node.model import (
     SILENT_ENGINE,
     Container,
     ContainerStatus,
+    Crash,
     Done,
     Environment,
     Host,
@@ -513,9 +514,7 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             row = with_anonymous_rows(txn, row)
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
-        row = _with_planned_restart(row, seen)
-        if _has_completed(host, row, seen):
-            row = msgspec.structs.replace(row, completions=row.completions + 1)
+        row = _with_unrequested_exit(host, _with_planned_restart(row, seen), seen, txn.at)
         row = _note_host_volume(txn, row, seen.host_volume)
         observed = with_healthy_run(txn, row, _observed(_with_first_start(row, seen), seen, txn.at))
         txn.put(observed)
@@ -580,12 +579,16 @@ def _note_host_volume(txn: Txn, row: Container, name: str) -> Container:
     return msgspec.structs.replace(row, host_volume=name)
 
 
-def _has_completed(host: Host, row: Container, seen: ContainerStatus) -> bool:
-    """Whether a report is the first to show that a short run has exited with 0 without being asked to stop."""
+def _with_unrequested_exit(host: Host, row: Container, seen: ContainerStatus, at: int) -> Container:
+    """Record a crash, or a short run that has exited with 0, if a report is the first to show it."""
     is_news = (row.seen.status, row.seen.starts) != (seen.status, seen.starts)
     is_wanted = with_effective_desired(host, row).desired == "running" and seen.starts > row.restarts_wanted
-    is_short = (seen.finished or 0) - (seen.started or 0) < SHORT_RUN_MS
-    return is_news and is_wanted and is_short and seen.status == "exited" and seen.exit_code == 0
+    if not (is_news and is_wanted and seen.status == "exited" and seen.exit_code is not None):
+        return row
+    run_ms = max(0, (seen.finished or 0) - (seen.started or 0))
+    if seen.exit_code:
+        return msgspec.structs.replace(row, crash=Crash(exit_code=seen.exit_code, at=at, run_ms=run_ms))
+    return msgspec.structs.replace(row, completions=row.completions + (run_ms < SHORT_RUN_MS))
 
 
 def _disable_start_first(txn: Txn, row: Container) -> None:

@@ -144,6 +144,7 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
         watched=tuple(sorted(changed)),
         retired=tuple(sorted({*command.retired, *_still_retired(txn, stack, earlier, command)})),
         restores=command.restores,
+        patience_ms=command.patience_ms,
     )
     txn.put(_with_release(stack, release))
     _update_readiness_checks(txn, stack.id, release.watched, before)
@@ -294,6 +295,7 @@ def advance_release(txn: Txn, command: c.AdvanceRelease) -> Done:
         ready=command.ready,
         progressed_at=txn.at,
         message=command.message[:MAX_MESSAGE],
+        held_back=command.held_back or release.held_back,
         log=tuple(line[:MAX_LOG_LINE] for line in command.log[-MAX_LOG_LINES:]) or release.log,
         services=tuple(_with_resolved_images(txn, each) for each in release.services),
     )
