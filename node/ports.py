@@ -227,6 +227,7 @@ class DataFacts(msgspec.Struct, frozen=True, kw_only=True):
     """True also if that cannot be told."""
     is_written: bool | None
     """Whether it has other files than a project has delivered to it; None if that cannot be told now."""
+    is_file: bool = False
 
 
 class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True):

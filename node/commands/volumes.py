@@ -37,8 +37,11 @@ class ReportVolumes(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     SUBMITTED_BY = "host"
 
     node: NodeId
-    inodes: dict[int, int]
-    """A volume's id → the inode of the folder with its data; 0 if no container has written there."""
+    inodes: dict[int, int | None]
+    """A volume's id → the inode of the folder with its data.
+
+    It is 0 if no container has written there, and None if the host cannot look into the volume.
+    """
 
 
 class BindVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

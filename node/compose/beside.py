@@ -125,6 +125,11 @@ def relative_volumes(project: Project, configs: Iterable[ServiceConfig]) -> set[
     return {_volume_name(project, path) for path in paths if path in project.relative_mounts}
 
 
+def is_relative_volume(name: str) -> bool:
+    """Whether a volume has a name like those of `relative_volumes`."""
+    return re.search(r"\.[0-9a-f]{8}\Z", name) is not None
+
+
 def _volume_name(project: Project, path: str) -> str:
     return f"{project.name}_{_identity(_shown(project, path)).lstrip('.')}"
 

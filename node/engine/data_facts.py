@@ -63,7 +63,9 @@ class DataInspector:
             return None if error.errno in _ABSENT else _NOT_LOOKED_AT
         has_files = _has_files(root) if stat.S_ISDIR(found.st_mode) else found.st_size > 0
         is_written = self._is_written(root) if has_files and may_hold_project else has_files
-        return DataFacts(inode=found.st_ino, has_files=has_files, is_written=is_written)
+        return DataFacts(
+            inode=found.st_ino, has_files=has_files, is_written=is_written, is_file=stat.S_ISREG(found.st_mode)
+        )
 
     def _is_written(self, root: Path) -> bool | None:
         """Return whether a volume has other files than a project has delivered; None if a delivery has interfered."""

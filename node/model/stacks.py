@@ -107,6 +107,8 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     state: Literal["active", "removing", "removed"] = "active"
     previous: StackFiles | None = None
     """Its files before an upgrade that is neither finished nor rolled back."""
+    volume_aliases: dict[str, str] = {}
+    """The aliases of its renamed volumes, by Docker's name. They outlive the volumes, as their backups do."""
     webhooks: tuple[Webhook, ...] = ()
     redeploy: Redeploy | None = None
     redeploy_request: RedeployRequest | None = None

@@ -18,6 +18,7 @@ from node.model.local_images import is_mutable_tag
 from node.state.confinement import data_of
 from node.state.launch_history import versions_of
 from node.state.protection import launches_in, moves_tag
+from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.backups import base_volume_name
 from node.state.rules.networks import network_names
 from node.state.tables.secret_files import secrets_by_name
@@ -67,12 +68,10 @@ def _why_renamed(state: State, stack: Stack, old: Service | None, new: Service) 
         return None
     added = (name for field, name in _wanted(state, stack, old, new) if field == "dataVolumes")
     names = {name for name in added if own in _prefixes(name)}
-    for row in state.volumes.values() if names else ():
-        is_renamed = row.alias and row.name in names and row.environment_id == stack.environment_id
-        if is_renamed and row.owner != stack.id and own not in _prefixes(row.alias):
-            what = (
-                f"{row.name[:60]} is Docker's name for the renamed volume {row.alias[:60]}, with another stack's data"
-            )
+    owned = {row.name for row in state.volumes.values() if row.owner == stack.id} if names else set()
+    for name, alias in aliases_in(state, stack.environment_id).items() if names else ():
+        if name in names - owned - stack.volume_aliases.keys() and own not in _prefixes(alias):
+            what = f"{name[:60]} is Docker's name for another stack's renamed volume {alias[:60]}"
             return f"{what}: give this stack or this volume another name"
     return None
 

@@ -137,6 +137,7 @@ def _volume_aliases(index: Index) -> Generator[None, None, dict[int, dict[str, s
     """Map the id of each environment with renamed volumes to their aliases, by Docker's name."""
     yield
     renamed = {row.environment_id for row in index.state.volumes.values() if row.alias}
+    renamed |= {row.environment_id for row in index.state.stacks.values() if row.volume_aliases}
     return {each: aliases_in(index.state, each) for each in renamed}
 
 

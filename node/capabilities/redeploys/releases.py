@@ -102,13 +102,13 @@ def _find_crash(view: StackView, release: Release, watched: Sequence[Service]) -
     with_gap = {row.id for row in watched if row.upgrade is None or not row.upgrade.start_first}
     for row, crash in _crashed(view, release, watched):
         if with_gap <= {row.service_id}:
-            return _crash_failure(row, crash)
+            return _crash_failure(row, crash.exit_code)
     return None
 
 
-def _crash_failure(row: Container, crash: Crash) -> _Failure:
+def _crash_failure(row: Container, exit_code: int) -> _Failure:
     why = ": out of memory" if row.seen.oom_kills else ""
-    return _Failure(f"{row.title} has crashed with exit code {crash.exit_code}{why}", row)
+    return _Failure(f"{row.title} has crashed with exit code {exit_code}{why}", row)
 
 
 def _describe_early_crashes(view: StackView, release: Release, watched: Sequence[Service]) -> str:
@@ -202,7 +202,7 @@ def _find_broken_container(view: StackView, release: Release, waiting: Sequence[
     starting = {row.service_id for row in rows if _is_starting(row)}
     for row, crash in _crashed(view, release, waiting):
         if crash.at - crash.run_ms >= release.progressed_at + GRACE_MS and starting <= {row.service_id}:
-            return _crash_failure(row, crash)
+            return _crash_failure(row, crash.exit_code)
     for row in rows:
         seen, is_alone = row.seen, len(release.watched) == 1
         had_chance = is_alone or (seen.started or 0) >= release.progressed_at + GRACE_MS
@@ -211,8 +211,8 @@ def _find_broken_container(view: StackView, release: Release, waiting: Sequence[
         if not is_container_failing(row) or starting - {row.service_id}:
             continue
         if seen.status == "exited" and _unrequested_starts(row) >= MAX_STARTS and had_chance:
-            hint = "" if seen.exit_code else ' (a job that may end needs `restart: "no"`)'
-            return _Failure(f"{row.title} keeps exiting with code {seen.exit_code}{hint}", row)
+            ends = f'{row.title} keeps exiting with code 0 (a job that may end needs `restart: "no"`)'
+            return _crash_failure(row, seen.exit_code) if seen.exit_code else _Failure(ends, row)
         if now - max(row.since or 0, release.progressed_at) < GRACE_MS:
             continue
         if seen.status == "error" or seen.step_failed:

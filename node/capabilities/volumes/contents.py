@@ -18,6 +18,7 @@ from node.parts import Part
 from node.plan.host.missing_data import ExpectedData
 from node.ports import Engine, EngineError, Replica, Unavailable
 from node.runtime.wakeup import Wakeup
+from node.state.tables.volumes import is_news
 from protocol.ids import NodeId
 
 POLL_INTERVAL = 1.0
@@ -71,7 +72,7 @@ class ContentWatch:
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _due_at: dict[int, float] = field(default_factory=dict)
     """When to look at each volume again, by its id; infinite during a look."""
-    _seen: dict[Volume, int] = field(default_factory=dict)
+    _seen: dict[Volume, int | None] = field(default_factory=dict)
     """What the looks since the last report have found, as in `ReportVolumes.inodes`."""
 
     @property
@@ -110,7 +111,7 @@ class ContentWatch:
             elif found.is_written:
                 self._seen[row] = found.inode
             elif not found.inode:
-                rest = OPAQUE_INTERVAL
+                self._seen[row], rest = None, OPAQUE_INTERVAL
         now = trio.current_time()
         self._due_at[row.id] = now + max(rest, REST_FACTOR * (now - began))
         is_done.set()
@@ -119,11 +120,11 @@ class ContentWatch:
         """Report the news. What is lost is found again, as is what a restore or a move has overtaken."""
         seen, self._seen = self._seen, {}
         current = {row: inode for row, inode in seen.items() if self.replica.state.volumes.get(row.id) == row}
-        news = {row.id: inode for row, inode in current.items() if inode or row.content == "unknown"}
+        news = {row.id: inode for row, inode in current.items() if is_news(row, inode)}
         await report_inodes(self.replica, self.me, news)
 
 
-async def report_inodes(replica: Replica, me: NodeId, inodes: Mapping[int, int]) -> None:
+async def report_inodes(replica: Replica, me: NodeId, inodes: Mapping[int, int | None]) -> None:
     """Submit `ReportVolumes` unless `inodes` is empty. A report that no leader accepts is dropped."""
     with suppress(Unavailable, RefusedError):
         for batch in batched(inodes.items(), MAX_REPORTED, strict=False):

@@ -24,7 +24,7 @@ from node.cli.compose.files import FileOptions, check_stack_variables, load_proj
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
 from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.loading import load_with_stack
-from node.cli.compose.renaming import offer_rename
+from node.cli.compose.renaming import check_no_path_has_moved, offer_rename
 from node.cli.compose.report import Report, render_planned
 from node.cli.compose.revisions import with_revisions
 from node.cli.compose.stack import has_containers
@@ -305,6 +305,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     plan = deployment.plan(services, options, asks=not (yes or only_plan))
     given_up = tuple(dict.fromkeys((*options.abandon_data, *(name for each in plan for name in each.abandons_data))))
     check_required_sources(deployment.stack, plan)
+    check_no_path_has_moved(deployment.project, deployment.stack, plan, given_up)
     adopted = find_adoptable(deployment, plan, given_up=given_up, yes=yes or only_plan) if adopts else []
     if given_up or adopts:
         deployment.stack.creation_query["ignoreCompose"] = "true" if adopts else ",".join(given_up)

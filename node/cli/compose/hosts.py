@@ -8,7 +8,7 @@ import os
 import shlex
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -20,6 +20,7 @@ from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
 from node.cli.names import REMOVED_STATES, UNREACHABLE_STATES
 from node.cli.output import clean
+from node.cli.releasing import Json, list_releases
 from node.cli.session import CLUSTER, ApiSession, own_member
 from node.compose.beside import (
     SECRET_NAME,
@@ -293,12 +294,21 @@ def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> 
     bases, rows = {base_name(each) for each in own_secrets(project)}, session.list("secret")
     made = [(match[1], row) for row in rows if (match := SECRET_NAME.fullmatch(base_name(row["name"])))]
     made += [(project.name, row) for row in rows if base_name(row["name"]) in bases and (project.name, row) not in made]
-    good = (each for each in (stack.releases() if made else ()) if each["state"] == "succeeded")
-    used.update(name for release in good for each in release["services"] for name in each["secrets"])
-    stacks = {row["name"].lower() for row in session.list("stack", removed_null="")} if made else set()
-    for owner, row in made:
-        is_orphan = owner not in stacks and row["createdTS"] / 1000 < time.time() - ORPHANED_AFTER
-        if is_orphan or (owner == project.name and row["name"] not in used):
+    used |= _secrets_of(stack.releases() if made else ())
+    stacks = {row["name"].lower(): row for row in session.list("stack", removed_null="")} if made else {}
+    unused = [(owner, row) for owner, row in made if row["name"] not in used]
+    long_ago = time.time() - ORPHANED_AFTER
+    if orphans := {row["name"] for owner, row in unused if owner not in stacks and row["createdTS"] / 1000 < long_ago}:
+        for other in (each for each in stacks.values() if each["release"]):  # It may have had that name before.
+            orphans -= _secrets_of(list_releases(session, other))
+    for owner, row in unused:
+        if owner == project.name or row["name"] in orphans:
             with suppress(CliError):  # The cluster refuses while a rollback needs it; a later `up` tries again.
                 session.client.delete(session.path("secret", row["id"]))
                 report.info(f"Removed secret {row['name']}, which nothing uses")
+
+
+def _secrets_of(releases: Iterable[Json]) -> set[str]:
+    """Return the secrets that a rollback to one of these releases would need."""
+    good = (each for each in releases if each["state"] == "succeeded")
+    return {name for release in good for each in release["services"] for name in each["secrets"]}

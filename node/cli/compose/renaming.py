@@ -1,17 +1,19 @@
-"""Notices that a project's folder was renamed, which would otherwise deploy a second stack with empty volumes."""
+"""Notices that a project's folder, or a path in it, was renamed, which would otherwise deploy empty volumes."""
 
 import sys
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from posixpath import normpath
 
 import click
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import Json, RemoteStack, config_of
-from node.cli.errors import CliError
-from node.compose.beside import relative_volumes
-from node.compose.project import Project
+from node.cli.errors import CliError, abandon_flags
+from node.cli.output import clean
+from node.compose.beside import is_relative_volume, relative_volumes
+from node.compose.plan import PlanEntry
+from node.compose.project import Project, named_volumes
 from node.model import LaunchConfig, ServiceConfig
 from node.model.images import split_image
 from node.model.local_images import is_local
@@ -49,6 +51,32 @@ def offer_rename(project: Project, stack: RemoteStack, report: Report, *, only_w
     return True
 
 
+def check_no_path_has_moved(
+    project: Project, stack: RemoteStack, plan: Sequence[PlanEntry], given_up: Collection[str]
+) -> None:
+    """Raise CliError if new services get a new relative path, while one that the stack has written to is left unused.
+
+    That is how `down`, moving `./data`, and `up` look. The plan sees only what an upgrade takes away.
+    """
+    created = [each.wanted.config for each in plan if each.wanted and "create" in each.steps]
+    added = {name for name in named_volumes(created) if is_relative_volume(name)}
+    if not stack.row or not added:
+        return
+    rows = [row for row in stack.session.list("volume", removed_null="") if row["binding"]]
+    used = stack.volumes() | named_volumes(each.config for each in project.services.values())
+    own = (row for row in rows if row["ownerId"] == stack.row["id"] and row["binding"] == "bound" and row["isWritten"])
+    left = {
+        row["alias"] or row["name"] for row in own if is_relative_volume(row["name"] or "") and row["name"] not in used
+    }
+    if (new := sorted(added - {row["name"] for row in rows})) and (lost := sorted(left.difference(given_up))):
+        rename = (
+            f"node volume rename {lost[0]} {new[0]}" if len(lost) == len(new) == 1 else "node volume rename OLD NEW"
+        )
+        what = f"{', '.join(new)} would start empty, and the files no longer name the data in {', '.join(lost)}"
+        try_ = f"if you have only moved it, run `{rename}`; to leave that data on its host, add {abandon_flags(lost)}"
+        raise CliError(clean(what), try_=clean(try_))
+
+
 def _find_twins(project: Project, stack: RemoteStack) -> list[Json]:
     """Return the stacks that have data, and the project's services with the same images and mount targets."""
     wanted = {name.lower(): _outline(each.config, project) for name, each in project.services.items()}
@@ -73,13 +101,12 @@ def _with_same_volumes(project: Project, stack: RemoteStack, emptied: Sequence[J
     configs = [each.config for each in project.services.values()]
     own, prefix = project.own_volumes | relative_volumes(project, configs), f"{project.name}_"
     wanted = {name.removeprefix(prefix) for name in own if name.startswith(prefix)}
-    left = defaultdict[str, set[str]](set)
+    left, prefixes = defaultdict[str, set[str]](set), {row["id"]: f"{row['name'].lower()}_" for row in emptied}
     for row in stack.session.list("volume") if emptied and wanted else ():
-        if row["externalId"] and row["name"] and row["binding"] != "released":
-            left[row["ownerId"]].add(row["alias"] or row["name"])
-    return [
-        row for row in emptied if wanted and {f"{row['name'].lower()}_{each}" for each in wanted} == left[row["id"]]
-    ]
+        name, old = row["alias"] or row["name"] or "", prefixes.get(row["ownerId"])
+        if row["externalId"] and row["binding"] != "released" and old and name.startswith(old):
+            left[row["ownerId"]].add(name.removeprefix(old))
+    return [row for row in emptied if row["id"] in left and left[row["id"]] <= wanted]
 
 
 def _has_data(row: Json) -> bool:

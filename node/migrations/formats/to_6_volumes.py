@@ -180,7 +180,12 @@ class _Table:
 
     def store(self) -> None:
         held = {each for row in self._state.get("containers", {}).values() for each in row.get("volume_ids", ())}
+        stacks = (each for each in self._state.get("stacks", {}).values() if each.get("removed") is None)
+        owners = {(each["environment_id"], each["name"].lower()): each["id"] for each in stacks}
         for row in self._rows.values():
+            # Without a service, as after `compose down`, only its name tells whose it is.
+            if owner := owners.get((row["environment_id"], row["name"].partition("_")[0])):
+                row.setdefault("owner", owner)
             if row.get("state") == "unbound" or (row["is_disposable"] and row["id"] not in held):
                 row.update(state=row.get("state", "released"), is_disposable=False, is_per_host=False)
         if self._rows:

@@ -27,9 +27,12 @@ class ExpectedData(NamedTuple):
     """Its row, if a host has seen data in it. An empty folder in its place then counts as missing too."""
 
     def is_missing(self, found: DataFacts | None) -> bool:
-        """Whether the data is gone. A folder that a program has emptied keeps its inode, unlike a bare mount point."""
-        if found is None:
-            return True
+        """Whether the data is gone. A folder that a program has emptied keeps its inode, unlike a bare mount point.
+
+        A single file that exists is the user's, as after its rotation: Docker would have made a folder.
+        """
+        if found is None or found.is_file:
+            return found is None
         return self.volume is not None and not found.has_files and found.inode != self.volume.inode
 
 

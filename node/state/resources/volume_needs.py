@@ -7,6 +7,7 @@ it has through `volumes_from`.
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from posixpath import normpath
 from typing import Literal, NamedTuple
 
 from node.model import Container, Host, LaunchConfig, Service, State
@@ -15,6 +16,7 @@ from node.state.resources.neighbours import path_of
 from node.state.resources.volumes import is_folder, is_on_host, may_lose_data, shared_folders, sources_of
 from node.state.rules.affinity import allows_host, is_global, pinned_host
 from node.state.rules.databases import untracked_data_directory
+from node.state.rules.engine import required_sources
 from node.state.rules.single_writer import declares_per_host, has_data_per_host
 from node.state.service_states import STATE_TRAITS
 
@@ -32,6 +34,8 @@ class VolumeNeed(NamedTuple):
     """False on shared storage."""
     is_disposable: bool
     """Whether the unit may start without it."""
+    is_required: bool = False
+    """Whether its mount forbids creating it."""
 
     @property
     def is_kept(self) -> bool:
@@ -57,9 +61,10 @@ def has_local_data(row: Container) -> bool:
 
 def _needs_of(launch: LaunchConfig, shared: Collection[str], *, is_everywhere: bool) -> Iterator[VolumeNeed]:
     """A global service that only reads looks at whatever each host has."""
+    required = set(map(normpath, required_sources(launch)))
     for name, writes in data_sources(launch).items() if launch.data_volumes and not launch.is_system else ():
         is_disposable = may_lose_data(launch) or (is_everywhere and not writes)
-        yield VolumeNeed(name, writes, is_on_host(launch, name, shared), is_disposable)
+        yield VolumeNeed(name, writes, is_on_host(launch, name, shared), is_disposable, name in required)
 
 
 @dataclass(frozen=True)

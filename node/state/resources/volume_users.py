@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from node.model import Container, Host, Service, Volume, VolumeTask
 from node.state.resources.inherited_mounts import provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume, limit_anonymous_volumes, slot_number
+from node.state.resources.volume_aliases import aliases_of_stacks
 from node.state.resources.volume_claims import blocking_claim
 from node.state.resources.volume_index import VolumeIndex
 from node.state.resources.volume_needs import VolumeNeed, VolumeUnit
@@ -34,8 +35,9 @@ def blank_volume(volume_id: int, environment_id: int, name: str, host_id: int | 
 
 
 def new_volume(txn: Txn, environment_id: int, name: str, host_id: int | None) -> Volume:
-    """Return a `blank_volume` with the next id, and with the alias of the name's other copies."""
-    alias = next((row.alias for row in txn.volumes.named(environment_id, name)), "")
+    """Return a `blank_volume` with the next id, and with the alias that its name has or had."""
+    alias = next((row.alias for row in txn.volumes.named(environment_id, name)), None)
+    alias = aliases_of_stacks(txn, environment_id).get(name, "") if alias is None else alias
     return replace(blank_volume(txn.next_id(Volume), environment_id, name, host_id, txn.at), alias=alias)
 
 
@@ -51,6 +53,8 @@ def bound_volume(
     old, answers = index.at(*place), index.unbound(container.environment_id, need.name)
     was_found = answers is not None and answers.content != "none" and container.host_id in answers.found_host_ids
     row = old or replace(create(*place), state="released")
+    if row.state == "released" and not was_found:  # What was given up may have been deleted since.
+        row = replace(row, content="unknown", inode=0)
     return old, _with_user(row, unit, need, container.number or 1, was_found=was_found)
 
 
@@ -182,11 +186,13 @@ def release_unused(txn: Txn, service: Service) -> None:
 
 
 def is_used_by(txn: Txn, service: Service, volume: Volume) -> bool:
-    """Whether the present launch configs of a service rely on a volume."""
+    """Whether the present launch configs of a service rely on a volume. `:ro` does not give up what it has written."""
     if volume.kind == "anonymous":
         launch = unit_by_name(service.launch, service.sidekicks).get(volume.sidekick)
         return launch is not None and inherits_volume(launch, volume.path)
-    return any(need.name == volume.name and need.is_kept for need in VolumeUnit.of(txn.view(), service).needs)
+    has_written = service.id in volume.service_ids and volume.content != "none"
+    needs = (need for need in VolumeUnit.of(txn.view(), service).needs if need.name == volume.name)
+    return any(need.is_kept or (has_written and not need.is_disposable) for need in needs)
 
 
 def _relies_on(txn: Txn, row: Container, volume: Volume) -> bool:

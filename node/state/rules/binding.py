@@ -95,8 +95,10 @@ class VolumeBinder:
 
     def needs_search(self, need: VolumeNeed) -> bool:
         """Whether the hosts must be asked for a name before the unit can be placed."""
-        if not need.is_kept or not need.is_on_host or self.unit.wants_own_copy:
+        if need.is_disposable or not need.is_on_host or self.unit.wants_own_copy:
             return False
+        if not need.is_kept:
+            return need.is_required and self._serving(need.name) < self.unit.replicas
         own = self._own(need.name)
         if self.unit.mode == "per-host":
             return len(own) < self.unit.replicas
@@ -106,7 +108,7 @@ class VolumeBinder:
         """Return what one of the unit's needs means for its host."""
         own, mode = self._own(need.name), self.unit.mode
         if not need.is_kept:
-            return [] if mode == "request" else [self._beside_writers(need.name)]
+            return [] if mode == "request" else [self._beside_writers(need.name), self._where_it_exists(need)]
         if mode in ("per-host", "global") and replaced_on in _hosts(own):
             return []
         found = frozenset[int]()
@@ -115,7 +117,7 @@ class VolumeBinder:
                 return [_wait(f"the hosts are being asked for {_title(need.name)}", "")]
             if not own and (wait := self._why_answers_fail(answers)):
                 return [wait]
-            found = self._found(answers)
+            found = self._found(need, answers)
         match mode:
             case "follow":
                 return self._follow(need.name, own, found, replaced_on)
@@ -231,9 +233,30 @@ class VolumeBinder:
             return _wait(f"{_title(name)} would start empty, but a host has {answers.lookalike}", advice)
         return None
 
-    def _found(self, answers: Volume) -> frozenset[int]:
-        """Return the hosts that have reported a copy. Empty ones count only while the cluster has none."""
-        if answers.content == "none" and (self._kept(answers.name) or self.unit.mode in ("global", "request")):
+    def _where_it_exists(self, need: VolumeNeed) -> Restriction | None:
+        """The reader of a folder that must not be created goes to any host that has it."""
+        if not need.is_required or need.is_disposable or self.unit.wants_own_copy:
+            return None
+        answers = self.volumes.unbound(self.unit.environment_id, need.name)
+        if answers is None and self.needs_search(need):
+            return _wait(f"the hosts are being asked for {_title(need.name)}", "")
+        held = _hosts(filter(self._is_held, self._bound(need.name)))
+        return self._only(_title(need.name), held | (self._found(need, answers) if answers else frozenset()))
+
+    def _serving(self, name: str) -> int:
+        """Return how many containers of the service have a name on hosts where they can stay."""
+        rows = (row for row in self._bound(name) if self._host(row.host_id).up)
+        holders = (each for row in rows if self._host(row.host_id).state == "active" for each in self._holders(row))
+        service = self.unit.service
+        return len({each.number for each in holders if service and each.service_id == service.id})
+
+    def _found(self, need: VolumeNeed, answers: Volume) -> frozenset[int]:
+        """Return the hosts that have reported a copy.
+
+        Empty ones count only while the cluster has none, and an empty folder only if it must not be created.
+        """
+        is_stray = self._kept(need.name) or (is_folder(need.name) and not need.is_required)
+        if answers.content == "none" and (is_stray or self.unit.mode in ("global", "request")):
             return frozenset()
         hosts = self.unit.state.hosts
         return frozenset(each for each in answers.found_host_ids if each in hosts and hosts[each].removed is None)

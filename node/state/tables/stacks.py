@@ -165,6 +165,7 @@ def update_stack(txn: Txn, command: UpdateStack) -> Done:
         rename_with_stack(txn, row, command.name)
         if command.name != row.name and row.running_redeploy is not None and row.id in txn.table(GitSource):
             raise RefusedError("Conflict", f"stack {row.name} is being deployed from git: rename it afterwards", "name")
+        row = live_stack(txn, command.id)
     txn.put(
         msgspec.structs.replace(
             row,

@@ -58,6 +58,11 @@ def has_doubts(services: Mapping[int, Service], row: Volume) -> bool:
     return bool(row.found_host_ids) and any(each.removed is None for each in users)
 
 
+def is_news(row: Volume, inode: int | None) -> bool:
+    """Whether a value of `ReportVolumes.inodes` changes a row."""
+    return bool(inode) or row.content == ("unknown" if inode == 0 else "none")
+
+
 @handles(ReportVolumes)
 def report_volumes(txn: Txn, command: ReportVolumes) -> Done:
     """Store what a host has seen in its own volumes, and in those on shared storage."""
@@ -65,8 +70,8 @@ def report_volumes(txn: Txn, command: ReportVolumes) -> Done:
     for volume_id, inode in command.inodes.items():
         row = txn.table(Volume).get(volume_id)
         is_own = row and row.environment_id == host.environment_id and row.host_id in (None, host.id)
-        if row and is_own and row.state == "bound" and (inode or row.content == "unknown"):
-            txn.put(replace(row, content="data" if inode else "none", inode=inode))
+        if row and is_own and row.state == "bound" and is_news(row, inode):
+            txn.put(replace(row, content="data" if inode else "none" if inode == 0 else "unknown", inode=inode or 0))
     return Done("host", host.id)
 
 

@@ -9,12 +9,14 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from node.commands import ReportVolumes
 from node.ports import EngineVolume
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, running, services, write
 from tests.node.cli.test_compose_folder import (
     advised_flags,
+    hosts,
     hosts_write_secrets as hosts_write_secrets,
     launch,
     project,
@@ -127,7 +129,7 @@ def test_api_maps_the_names_of_a_renamed_stack(typed: Typed, served: Served, com
 def test_new_stack_of_the_old_name_neither_mounts_nor_deletes_that_data(compose: Compose, served: Served) -> None:
     served.engine.named_volumes["shop_db"] = EngineVolume("shop_db", True, 1)
     lines(compose("-p store down"))
-    assert "Docker's name for the renamed volume store_d" in compose("-p shop up -d").err
+    assert "another stack's renamed volume store_d" in compose("-p shop up -d").err
     assert "is deleted" not in compose("-p shop down -v").err
     assert "store_db" in compose("-p store down -v").err
 
@@ -148,8 +150,59 @@ def test_data_follows_a_rename_that_the_refusal_offers(
     assert "a third" in compose("up -d").err
 
 
-def test_folder_that_is_renamed_after_down_asks_too(compose: Compose, served: Served) -> None:
+def report_data(served: Served) -> None:
+    """Let the hosts report files in all their volumes."""
+    state = served.replica.state
+    for row in (row for row in state.volumes.values() if row.host_id and row.state == "bound"):
+        served.do(served.replica.apply, ReportVolumes(node=state.hosts[row.host_id].node, inodes={row.id: 77}))
+
+
+def test_path_that_is_moved_after_down_takes_its_data_along(compose: Compose, typed: Typed, served: Served) -> None:
     write(DATA)
+    lines(compose("up -d"))
+    before = launch(served).data_volumes
+    lines(compose("down"))
+    write(DATA.replace("./data", "./var/data"))
+    [command] = re.findall("`node (volume rename .*?)`", compose("up -d").err)
+    assert typed(*command.split()).code == 0
+    lines(compose("up -d"))
+    assert launch(served).data_volumes == before
+
+
+@pytest.mark.usefixtures("renamed")
+def test_new_name_outlives_the_volume_as_its_backups_do(compose: Compose, served: Served) -> None:
+    for line in ("-p store down -v -y", "-p store up -d"):
+        lines(compose(line))
+    assert {row.alias for row in served.replica.state.volumes.values() if row.name == "shop_db"} == {"store_db"}
+
+
+def test_renamed_stack_rolls_back_to_its_earlier_files(compose: Compose, typed: Typed) -> None:
+    put({"conf/a": "1"})
+    project("./conf:/conf:ro")
+    lines(compose("up -d"))
+    typed("stack", "rename", "shop", "store")
+    put({"conf/a": "2"})
+    lines(compose("-p store up -d"))
+    lines(compose("-p other up -d"))
+    assert compose("-p store up -d --rollback -y").code == 0
+
+
+def test_read_only_does_not_give_up_what_the_service_has_written(
+    compose: Compose, typed: Typed, served: Served
+) -> None:
+    project("/srv/up:/up")
+    lines(compose("up -d"))
+    report_data(served)
+    project("/srv/up:/up:ro")
+    lines(compose("up -d"))
+    [host] = hosts(served)
+    assert "/srv/up" in typed("host", "rm", host, "--force", "--yes").err
+
+
+@pytest.mark.parametrize("extra", ["", "./conf:/conf:ro", "fixed:/f"])
+def test_folder_that_is_renamed_after_down_asks_too(compose: Compose, served: Served, extra: str) -> None:
+    put({"conf/a": "1"})
+    write(DATA.replace("']", f"', '{extra or '/a'}']").replace("{db: }", "{db: , fixed: {name: fixed}}"))
     lines(compose("up -d"))
     lines(compose("down"))
     os.chdir(Path.cwd().rename("../store").resolve())

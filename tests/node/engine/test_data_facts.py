@@ -16,7 +16,9 @@ from node.engine.data_facts import MAX_ENTRIES, DataInspector
 from node.engine.dockerd import DockerEngine
 from node.engine.tree_sync import StagedTree, read_record, sync_tree
 from node.model.file_trees import TreeEntry
+from node.plan.host.missing_data import ExpectedData
 from node.ports import DataFacts, EngineError
+from tests.node.plan.host.test_missing_data import volume
 
 
 def deliver(root: Path, code: bytes = b"code") -> None:
@@ -112,3 +114,30 @@ async def test_hanging_disk_takes_one_thread_and_delays_no_other(
     finally:
         is_back.set()
         await trio.lowlevel.checkpoint()
+
+
+def test_rotated_file_is_not_missing(tmp_path: Path) -> None:
+    (file := tmp_path / "app.log").touch()
+    expected = ExpectedData(str(file), "", volume(str(file), content="data", inode=1))
+    assert not expected.is_missing(DataInspector(Path("/")).inspect_folder(str(file)))
+
+
+@pytest.mark.parametrize(
+    ("change", "is_write"),
+    [
+        (lambda file: file.read_text(), False),
+        (lambda file: file.chmod(0o600), False),
+        (lambda file: file.write_text("other"), True),
+        (lambda file: file.unlink(), True),
+        (lambda file: file.with_name("new").mkdir(), True),
+    ],
+)
+def test_write_since_a_time_is_told_from_a_look(
+    tmp_path: Path, change: Callable[[Path], object], is_write: bool
+) -> None:
+    (file := tmp_path / "a/b").parent.mkdir()
+    file.write_text("row")
+    for each in (file, file.parent, tmp_path):
+        os.utime(each, (1000, 1000))
+    change(file)
+    assert DataInspector(Path("/")).was_written(None, str(tmp_path), 2_000_000) == is_write

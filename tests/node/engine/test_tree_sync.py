@@ -19,7 +19,7 @@ from node.cli.compose.packing import read_content
 from node.engine.project_mounts import describe_delivery
 from node.engine.tree_sync import StagedTree, read_record, sync_tree
 from node.model import SecretMount
-from node.model.file_trees import FILES_KEPT, MAGIC, MAX_HEADER_BYTES, RECORD_NAME
+from node.model.file_trees import MAGIC, MAX_HEADER_BYTES, RECORD_NAME
 
 Files = dict[str, str]
 
@@ -291,6 +291,6 @@ def test_files_that_outlast_their_folder_in_the_project_are_reported(
 ) -> None:
     (secret := tmp_path / "secret").write_bytes(nothing)
     mount = SecretMount("a", "/a", kind="project-folder")
-    assert describe_delivery(mount, secret, volume, "") == ""
+    assert describe_delivery(mount, secret, volume, "") == {}
     deploy(volume, {"bad.conf": "typo"})
-    assert describe_delivery(mount, secret, volume, "") == f"{FILES_KEPT}/a"
+    assert describe_delivery(mount, secret, volume, "").keys() == {"kept"}

@@ -59,7 +59,7 @@ def search_commands(
 
 
 def _result_of(state: State, environment_id: int, name: str, replies: Replies) -> SearchResult:
-    """What a move has left is no copy. Nor is an empty one, unless a user has created it as a volume."""
+    """What a move has left is no copy. Nor is an empty volume, unless a user has created it."""
     hosts = [row for row in state.hosts.values() if row.environment_id == environment_id and row.removed is None]
     awaited = (row.id for row in hosts if row.may_hide_data)
     usable = (
@@ -67,7 +67,7 @@ def _result_of(state: State, environment_id: int, name: str, replies: Replies) -
     )
     sizes = {host_id: replies[host_id][name].size_bytes for host_id in usable}
     filled = tuple(host_id for host_id, size in sizes.items() if size != 0)
-    found = filled if filled or is_folder(name) else tuple(each for each in sizes if not replies[each][name].is_own)
+    found = filled or tuple(each for each in sizes if not replies[each][name].is_own)
     foreign = () if found or is_folder(name) else (one for each in replies.values() for one in each.values())
     alike = (one.name for one in foreign if not one.is_own and comparable_name(one.name) == comparable_name(name))
     return SearchResult(

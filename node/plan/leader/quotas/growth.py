@@ -197,7 +197,7 @@ def _bound_volume(state: State, command: c.BindVolume) -> Growth:
 
 def _renamed_volume(state: State, command: c.RenameVolume) -> Growth:
     copies = sum(row.name == command.name for row in state.volumes.values())
-    return Growth(command.environment_id, copies * (size_of(command.alias) + REST_BYTES))
+    return Growth(command.environment_id, (copies + 1) * (size_of(command.name) + size_of(command.alias) + REST_BYTES))
 
 
 def _host_report(state: State, command: c.ReportHost | c.ClaimHost) -> Growth:

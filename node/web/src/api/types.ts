@@ -1992,6 +1992,7 @@ export interface Release extends Resource {
   readonly commitSubject: string | null;
   readonly created: string | null;
   readonly createdTS: number | null;
+  readonly heldBack: readonly string[];
   readonly key: string | null;
   readonly log: readonly string[];
   readonly message: string | null;
@@ -2007,6 +2008,7 @@ export interface ReleaseInput extends Resource {
   readonly key: string | null;
   readonly pull: boolean;
   readonly steps: readonly ReleaseStep[];
+  readonly timeout: number | null;
 }
 
 export interface ReleaseStep extends Resource {
@@ -2036,6 +2038,7 @@ export interface RestoreReleaseInput extends Resource {
   readonly downgrade: boolean;
   readonly key: string | null;
   readonly number: number | null;
+  readonly timeout: number | null;
 }
 
 export interface ResumeInput extends Resource {

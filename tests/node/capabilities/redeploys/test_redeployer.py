@@ -14,7 +14,7 @@ from node import commands as c
 from node.api.webhooks import MAX_AUDITED, MAX_WAITING
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.http.server.messages import Request
-from node.model import UNRESOLVED, Confinement, Container, ImageBuild, RefusedError, Service, Sidekick
+from node.model import UNRESOLVED, Confinement, Container, ContainerStatus, ImageBuild, RefusedError, Service, Sidekick
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.tables.redeploys import MAX_WEBHOOKS
 from tests.fakes.replica import FakeReplica
@@ -41,6 +41,10 @@ class Shop:
         self.registry_error: str | None = None
         self.has_tags = True
         self.url = ""
+        self.has_writes = True
+        """What hosts say when they are asked whether a new version has written to its volumes."""
+        self.lifetimes: dict[int, int] = {}
+        """Build → milliseconds after which its containers crash."""
         self.faults: dict[str, dict[str, Any]] = {}
         """What hosts report of the containers with a certain `user`, or of a certain image."""
 
@@ -53,6 +57,9 @@ class Shop:
 
     def runs(self, name: str, number: int) -> bool:
         return {row.build for row in self.running(name)} == {build(number)}
+
+    async def was_written(self, host: object, names: object, since: int) -> bool:
+        return self.has_writes
 
     async def call(self) -> Answer:
         return await self.stranger.post(f"{self.url}?wait=true", {"push_data": {}})
@@ -75,12 +82,22 @@ class Shop:
             if news := tuple(each for row in rows if (each := self._observe(row)).seen != row.seen):
                 replica.apply(c.ReportContainers(node=node_id(1), observations=news))
 
+    def _run_for(self, row: Container, lifetime: int) -> ContainerStatus:
+        seen, now = row.seen, self.replica.now
+        if seen.status != "running":
+            return replace(seen_as_wanted(row), starts=seen.starts + 1, started=now)
+        return seen if now < seen.started + lifetime else replace(seen, status="exited", exit_code=1, finished=now)
+
     def _observe(self, row: Container) -> c.Observation:
         seen = seen_as_wanted(row)
         if row.build == UNRESOLVED:
             seen = replace(row.seen, build=build(self.tags.get(row.launch.image, 1)))
         elif row.build == build(BROKEN) and row.desired == "running":
             seen = replace(seen, status="exited", exit_code=1, starts=row.seen.starts + 1, started=self.replica.now)
+        elif row.desired == "stopped":
+            seen = replace(seen, finished=row.seen.finished or self.replica.now)
+        elif lifetime := next((each for number, each in self.lifetimes.items() if row.build == build(number)), 0):
+            seen = self._run_for(row, lifetime) if row.desired == "running" else seen
         elif row.desired == "running":
             seen = replace(seen, **self.faults.get(row.launch.user or row.launch.image, {}))
         return c.Observation(container_id=row.id, seen=seen)
@@ -96,7 +113,7 @@ async def never_connect(host_id: int, request: object) -> AsyncIterator[Any]:
 @asynccontextmanager
 async def opened(**app: Any) -> AsyncIterator[Shop]:
     shop = Shop(**app)
-    part = Redeployer(shop.replica, lambda: True, shop.replica.now_ms, Random(1), never_connect)
+    part = Redeployer(shop.replica, lambda: True, shop.replica.now_ms, Random(1), never_connect, shop.was_written)
     shop.replica.listeners.append(lambda state, changes: part.wakeup.set())
     async with trio.open_nursery() as nursery:
         await nursery.start(part.run)

@@ -14,7 +14,6 @@ from node.capabilities.monitoring.plan.problems.services import problems_of_rele
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.redeploys.releases import DEADLINE_MS
 from node.model import Confinement, Container, Domain, RefusedError, Release, SecretMount
-from node.model.file_trees import FILES_KEPT, NOT_UPDATED, OTHER_VERSION
 from node.runtime.slices import in_slices
 from node.state.rules.privileges import PULL_LABEL
 from node.state.tables.releases import MAX_RELEASES
@@ -82,12 +81,13 @@ async def test_a_failure_leads_to_what_served_last_and_never_costs_capacity(
                     await roll_back(shop)
                 case kind:
                     if kind == "superseded":
-                        begin(shop, upgrade(shop, "app", number), upgrade(shop, "db", BROKEN))
+                        shop.faults["slow"] = {"health": "starting"}
+                        begin(shop, upgrade(shop, "app", number), upgrade(shop, "db", 99, user="slow"))
                         await trio.sleep(rng.uniform(0, 10))
                     broken = rng.choice(("app", "db"))
                     changes = (upgrade(shop, each, BROKEN if each == broken else number) for each in ("app", "db"))
                     release = await deploy(shop, *changes, c.UpdateService(id=2, scale=3))
-                    assert "keeps exiting with code 1; rolled back" in release.message
+                    assert "has crashed with exit code 1; rolled back" in release.message
                     assert len(problems(shop)) == 1
             assert (shop.runs("app", serving), shop.runs("db", 100), shop.service("app").scale) == (True, True, 2)
         assert len(shop.replica.state.stacks[1].releases) <= MAX_RELEASES
@@ -150,12 +150,12 @@ async def test_text_file_of_the_project_keeps_no_bad_image(
         assert shop.runs("db", 100)
 
 
-@pytest.mark.parametrize("warning", [NOT_UPDATED, OTHER_VERSION])
+@pytest.mark.parametrize("warning", ["not-updated", "other-version"])
 async def test_webhook_and_rollbacks_name_a_service_that_has_other_files(
     autojump_clock: MockClock, warning: str
 ) -> None:
     async with opened() as shop:
-        shop.faults["db"], shop.tags["app"], expected = {"message": f"other; {warning}/a"}, 2, f"db: {warning}/a"
+        shop.faults["db"], shop.tags["app"], expected = {"file_notices": {warning: "see /a"}}, 2, "db: see /a"
         assert expected in str((await shop.call()).body)
         await roll_back(shop)
         assert expected in problems(shop)[0]
@@ -528,8 +528,8 @@ async def test_webhook_and_release_say_when_a_volume_hides_the_files_of_a_new_im
 async def test_kept_files_are_named_only_by_a_release_that_changes_files(autojump_clock: MockClock) -> None:
     async with opened() as shop:
         fields = await with_text_file(shop)
-        shop.faults["db"] |= {"message": f"{FILES_KEPT}/a"}
-        assert (await deploy(shop, upgrade(shop, "db", 100, **fields))).message == f"db: {FILES_KEPT}/a"
+        shop.faults["db"] |= {"file_notices": {"kept": "see /a"}}
+        assert (await deploy(shop, upgrade(shop, "db", 100, **fields))).message == "db: see /a"
         assert not (await deploy(shop, upgrade(shop, "db", 101, **fields))).message
 
 
@@ -573,3 +573,58 @@ async def test_port_of_traefik_labels_is_checked_beside_a_health_check(autojump_
         begin(shop, upgrade(shop, "app", 2, labels=labels, health_cmd=("CMD", "true")))
         await trio.sleep(10)
         assert 81 in {row.ready_port for row in shop.running("app")}
+
+
+async def slow_database(shop: Shop, seconds: int, *changes: c.ServiceCommand, starts_first: bool) -> None:
+    """Begin a release whose `db` is healthy only after some time, and wait for that time."""
+    shop.faults["slow"] = {"health": "starting"}
+    begin(shop, replace(upgrade(shop, "db", 101, user="slow"), start_first=starts_first), *changes)
+    await trio.sleep(seconds)
+    shop.faults["slow"] = {"health": "healthy"}
+
+
+@pytest.mark.parametrize("starts_first", [False, True])
+async def test_crash_beside_a_slow_service_is_no_success(autojump_clock: MockClock, starts_first: bool) -> None:
+    async with opened() as shop:
+        shop.lifetimes[2] = 12_000
+        await slow_database(shop, 28, upgrade(shop, "app", 2), starts_first=starts_first)
+        release = await outcome(shop)
+        assert (release.state, "has crashed with exit code 1" in release.message) == ("failed", True)
+        assert shop.runs("app", 1)
+
+
+@pytest.mark.parametrize(("starts_first", "state"), [(False, "succeeded"), (True, "failed")])
+async def test_only_the_gap_of_another_service_excuses_a_crash(
+    autojump_clock: MockClock, starts_first: bool, state: str
+) -> None:
+    async with opened() as shop:
+        shop.lifetimes[2] = 1000
+        await slow_database(shop, 20, upgrade(shop, "app", 2), starts_first=starts_first)
+        shop.lifetimes[2] = 10**9
+        release = await outcome(shop)
+        assert (release.state, "crashed" in release.message) == (state, True)
+
+
+@pytest.mark.parametrize(
+    ("has_writes", "labels", "held_back"),
+    [(False, {}, ()), (True, {"corral.volumes": "shared"}, ()), (True, {}, ("db",))],
+)
+async def test_only_a_sole_writer_that_has_written_keeps_a_broken_image(
+    autojump_clock: MockClock, has_writes: bool, labels: dict[str, str], held_back: tuple[str, ...]
+) -> None:
+    async with opened() as shop:
+        shop.has_writes, shop.lifetimes[101] = has_writes, 1500
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA, labels=labels))
+        release = await deploy(shop, upgrade(shop, "db", 101, data_volumes=DATA, labels=labels))
+        assert (release.held_back, shop.runs("db", 100)) == (held_back, not held_back)
+
+
+@pytest.mark.parametrize(("patience_ms", "state"), [(0, "failed"), (300_000, "succeeded")])
+async def test_release_waits_for_a_host_as_long_as_its_author_does(
+    autojump_clock: MockClock, patience_ms: int, state: str
+) -> None:
+    async with opened() as shop:
+        begin(shop, upgrade(shop, "app", 2, labels=NOWHERE), patience_ms=patience_ms)
+        await trio.sleep(250)
+        shop.replica.apply(c.UpdateHost(id=1, labels={"a": "b"}))
+        assert (await outcome(shop)).state == state

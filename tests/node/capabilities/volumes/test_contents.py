@@ -137,7 +137,7 @@ async def test_looking_takes_at_most_a_twentieth_of_the_time(autojump_clock: Moc
         ({"host_id": None}, True),
         ({"host_id": 2}, False),
         ({"state": "released"}, False),
-        ({"kind": "anonymous"}, False),
+        ({"kind": "anonymous"}, True),
         ({"is_disposable": True}, False),
     ],
 )

@@ -139,3 +139,28 @@ def test_volume_that_is_given_up_is_released_and_found_again() -> None:
     assert ("db", 1, "released") in rows(state)
     state = after(state, replace(AGAIN, name="other"))
     assert ("db", 1, "bound") in rows(state)
+
+
+def test_data_that_was_given_up_is_not_missed_when_it_is_gone() -> None:
+    state = after(shop(scale=1, launch=DB))
+    (volume_id,) = (row.id for row in state.volumes.values() if row.state == "bound")
+    upgrade = c.UpgradeService(id=1, launch=mounting(), abandon_data=("db",))
+    state = after(state, c.ReportVolumes(node=node_id(1), inodes={volume_id: 7}), upgrade, c.FinishUpgrade(id=1))
+    state = searched(done(state, replace(AGAIN, name="other", launch=replace(DB, requested_host_id=1))), NOTHING)
+    assert (state.volumes[volume_id].state, state.volumes[volume_id].content) == ("bound", "unknown")
+
+
+def test_volume_into_which_no_host_can_look_does_not_count_as_empty() -> None:
+    state = after(shop(scale=1, launch=DB))
+    (volume_id,) = (row.id for row in state.volumes.values() if row.state == "bound")
+    state = after(state, *(c.ReportVolumes(node=node_id(1), inodes={volume_id: each}) for each in (0, None)))
+    assert state.volumes[volume_id].content == "unknown"
+
+
+@pytest.mark.parametrize(("options", "size", "scale"), [("nocreate", 0, 1), ("ro,nocreate", None, 2)])
+def test_folder_that_must_not_be_created_is_used_where_it_exists(options: str, size: int | None, scale: int) -> None:
+    folder = (EngineVolume("/srv/pg", is_own=False, size_bytes=size),)
+    answers = NOTHING | dict.fromkeys((3, 2)[:scale], folder)
+    state = searched(shop(scale=scale, launch=mounting(f"/srv/pg:/data:{options}")), answers)
+    assert hosts(state) == sorted((3, 2)[:scale])
+    assert not any(finish(wanted_names(state)).values())
