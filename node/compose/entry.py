@@ -163,6 +163,7 @@ HEALTHCHECK_KEYS: Converters = {
     "interval": ("health_interval_millis", values.milliseconds),
     "timeout": ("health_timeout_millis", values.milliseconds),
     "start_period": ("health_start_period_millis", values.milliseconds),
+    "start_interval": ("health_start_interval_millis", values.milliseconds),
     "retries": ("health_retries", values.integer),
 }
 """The keys under `healthcheck`, which set LaunchConfig fields."""

@@ -171,10 +171,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     },
     "service.ulimits": _honoured("soft hard"),
     "service.logging": _honoured("driver options"),
-    "service.healthcheck": {
-        **_honoured("test interval timeout retries start_period disable"),
-        **_ignored("start_interval", "`interval` applies from the start"),
-    },
+    "service.healthcheck": _honoured("test interval timeout retries start_period start_interval disable"),
     "service.deploy": {
         **_honoured("resources placement restart_policy update_config"),
         **_honoured("replicas", "every `up` sets it"),

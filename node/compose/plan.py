@@ -390,7 +390,7 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
         _plan_changes(planned, running, _keep_unspecified(declared, running.service.config, project), options)
         planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(declared, planned.wanted))))
     if options.is_release and planned.wanted is not None:
-        planned.wanted = _with_release_strategy(planned.wanted, running)
+        planned.wanted = _with_release_strategy(planned.wanted, running, options)
         planned.remarks += _differences_from_compose(planned, planned.wanted.config, running)
     state = "new" if running is None else running.state
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
@@ -409,10 +409,13 @@ def _differences_from_compose(planned: PlanEntry, new: ServiceConfig, running: R
         yield "unlike in Docker Compose, it keeps its containers when its networks change"
 
 
-def _with_release_strategy(wanted: ComposeService, running: RunningService | None) -> ComposeService:
+def _with_release_strategy(
+    wanted: ComposeService, running: RunningService | None, options: PlanOptions
+) -> ComposeService:
     old, pace = (running.service if running else wanted).config, wanted.strategy
     if not wanted.sets_order:
         pace = replace(pace, start_first=can_start_first(wanted.config, launches_of(old.launch, old.sidekicks)))
+    pace = replace(pace, start_together=not (wanted.sets_batches or options.batch_size or options.interval_ms))
     return replace(wanted, strategy=replace(pace, monitor_ms=pace.monitor_ms or STEADY_MS, roll_back_after_ms=None))
 
 

@@ -101,6 +101,8 @@ class UpgradeStrategy:
     """How long new containers may take to run and be healthy before an automatic rollback; None disables it."""
     monitor_ms: int = 0
     """How long each batch of new containers must keep running before the upgrade continues."""
+    start_together: bool = False
+    """As in `UpgradePace`."""
 
     @property
     def default_pace(self) -> UsualPace | None:
@@ -125,6 +127,8 @@ class ComposeService:
     """Whether the files omit domains, so that an existing service keeps its own."""
     keeps_vip: bool = field(default=False, compare=False)
     """Whether an existing service keeps its virtual IP setting (`has_vip`), because the files do not specify it."""
+    sets_batches: bool = field(default=False, compare=False)
+    """Whether the files say how many containers are replaced at a time, or how far apart."""
     sets_order: bool = field(default=False, compare=False)
     """Whether the files say if new containers start before the old ones stop."""
 

@@ -148,7 +148,8 @@ class UnitResolver:
         is_legacy = primary.value.source.is_legacy
         service = build_leniently(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
         service = replace(service, keeps_domains=not declares_domains(primary.raw), links=tuple(links), routes=routes)
-        service = replace(service, sets_order="start_first" in primary.strategy)
+        sets_batches = not primary.strategy.keys().isdisjoint(("batch_size", "interval_ms"))
+        service = replace(service, sets_order="start_first" in primary.strategy, sets_batches=sets_batches)
         return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
 
     def _with_rules(self, entry: ServiceEntry, links: Iterable[NamedLink]) -> list[NamedLink]:

@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
+from inspect import signature
 from typing import Any
 
 import docker
 import docker.errors
 from docker.constants import MINIMUM_DOCKER_API_VERSION
+from docker.types import ContainerConfig
 
 from node.engine.errors import engine_error
 from node.installation.container import DOCKER_SOCKET, on_host
@@ -21,6 +23,13 @@ CALL_TIMEOUT = 120
 """Seconds that the client waits for Docker to respond to a call."""
 NEWEST_API = "1.45"
 """The newest version of the Engine API that Corral asks for. Later ones remove fields from responses."""
+
+
+class _Client(docker.APIClient):
+    def create_container_config(self, *args: Any, **named: Any) -> Any:
+        """Pass a health check on as it is: the library would drop its `StartInterval`."""
+        given = signature(ContainerConfig).bind(self.api_version, *args, **named).arguments
+        return super().create_container_config(*args, **named) | {"Healthcheck": given.get("healthcheck")}
 
 
 def fetch_version(url: str, timeout: int = CALL_TIMEOUT) -> Mapping[str, Any]:
@@ -46,7 +55,7 @@ def _parts(version: str) -> tuple[int, ...]:
 
 def new_client(url: str, timeout: int = CALL_TIMEOUT) -> docker.APIClient:
     """Return a client that speaks the version that `choose_api` picks for the engine at `url`."""
-    return docker.APIClient(base_url=url, version=choose_api(fetch_version(url, timeout)), timeout=timeout)
+    return _Client(base_url=url, version=choose_api(fetch_version(url, timeout)), timeout=timeout)
 
 
 @contextmanager

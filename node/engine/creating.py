@@ -1,11 +1,13 @@
 """Turns a ContainerSpec into the arguments of Docker's ContainerCreate (Engine API 1.24 to 1.47), and calls it."""
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import docker
 import msgspec
 from docker.types import HostConfig, LogConfig
+from docker.utils import version_lt
 
 from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, reused_mounts
 from node.engine.balancer_folder import BalancerFolder
@@ -15,11 +17,18 @@ from node.model import DeviceRequest
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec, EngineError
 from node.state.resources.slot_volumes import untracked_volume_error
+from node.state.rules.databases import database_kind
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
 MIN_CPU_SHARES, MAX_CPU_SHARES = 2, 262_144
 """The range of CPU shares that Linux accepts; outside it, runc fails to start the container."""
 NANOS_PER_MILLI = 10**6
+DOCKER_INTERVAL_NANOS = 30_000 * NANOS_PER_MILLI
+"""Docker's default time between two health checks."""
+START_INTERVAL_NANOS = 250 * NANOS_PER_MILLI
+"""The pause between two health checks of a starting container; Docker's default is 5 s."""
+START_INTERVAL_API = "1.44"
+_DATABASE_CLIENTS = ("pg_isready", "psql", "mysql", "mariadb", "mongo")
 
 
 def create_container(
@@ -39,7 +48,8 @@ def create_container(
     fields = msgspec.to_builtins(launch)
     host_config = _host_config(client, spec, resolv_conf)
     lenders = [client.inspect_container(other) for other in spec.volumes_from]
-    _check_volumes_are_tracked(client, spec, lenders)
+    image = client.inspect_image(spec.image or launch.image).get("Config") or {}  # type: ignore[no-untyped-call]
+    _check_volumes_are_tracked(spec, image, lenders)
     inherited = [mount for other in lenders for mount in other["Mounts"]]
     mounts = secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited)
     if spec.is_balancer:
@@ -61,7 +71,7 @@ def create_container(
         name=spec.name,
         host_config=host_config,
         networking_config=networking,
-        **_health_check(spec),
+        **_health_check(client, spec, image),
         **{argument: fields[ours] for ours, argument in NEWER_ARGUMENTS.items() if ours in fields},
         **{argument: fields[ours] for ours, (_, argument) in CONFIG.items() if ours in fields},
     )
@@ -72,12 +82,11 @@ def create_container(
     return str(created["Id"])
 
 
-def _check_volumes_are_tracked(client: docker.APIClient, spec: ContainerSpec, lenders: list[dict[str, Any]]) -> None:
+def _check_volumes_are_tracked(spec: ContainerSpec, image: Mapping[str, Any], lenders: list[dict[str, Any]]) -> None:
     """Raise EngineError for an `untracked_volume_error`. `lenders` are the inspected containers of `volumes_from`."""
     if spec.replaces is not None:  # The same container is created again, with all its volumes.
         return
-    image = client.inspect_image(spec.image or spec.launch.image)  # type: ignore[no-untyped-call]
-    declared = (*((image.get("Config") or {}).get("Volumes") or ()), *spec.anonymous_volumes)
+    declared = (*(image.get("Volumes") or ()), *spec.anonymous_volumes)
     inherited = (mount.path for each in lenders for mount in anonymous_mounts(each))
     if message := untracked_volume_error(spec.launch, declared, inherited):
         raise EngineError("invalid", message)
@@ -129,18 +138,36 @@ def _device_request(request: DeviceRequest) -> dict[str, Any]:
     }
 
 
-def _health_check(spec: ContainerSpec) -> dict[str, Any]:
-    """Return the argument for Docker's own check; Docker takes what is left out from the image."""
+def _health_check(client: docker.APIClient, spec: ContainerSpec, image: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the argument for Docker's own check; Docker takes what is left out from the `image`'s configuration."""
     launch = spec.launch
     check = {
         "Test": ["NONE"] if spec.ignores_health else list(launch.health_cmd),
         "Interval": (launch.health_interval_millis or 0) * NANOS_PER_MILLI,
         "Timeout": (launch.health_timeout_millis or 0) * NANOS_PER_MILLI,
         "StartPeriod": (launch.health_start_period_millis or 0) * NANOS_PER_MILLI,
+        "StartInterval": (launch.health_start_interval_millis or 0) * NANOS_PER_MILLI,
         "Retries": launch.health_retries,
     }
     given = {name: value for name, value in check.items() if value}
+    if version_lt(client.api_version, START_INTERVAL_API):
+        given.pop("StartInterval", None)
+    elif database_kind(launch.image) is None:
+        given |= early_checks((image.get("Healthcheck") or {}) | given)
     return {"healthcheck": given} if given else {}
+
+
+def early_checks(check: Mapping[str, Any]) -> dict[str, int]:
+    """Return the settings with which Docker notices at once that a starting container has become healthy.
+
+    Without a start period the first check would come after one interval, so failures before that must not count.
+    This is not for databases, whose usual checks also pass for the temporary server of their first start.
+    """
+    test = " ".join(check.get("Test") or ["NONE"])
+    if test == "NONE" or check.get("StartInterval") or any(each in test for each in _DATABASE_CLIENTS):
+        return {}
+    interval = check.get("Interval") or DOCKER_INTERVAL_NANOS
+    return {"StartInterval": min(interval, START_INTERVAL_NANOS), "StartPeriod": check.get("StartPeriod") or interval}
 
 
 def _port(text: str) -> tuple[int, str]:

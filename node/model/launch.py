@@ -178,6 +178,7 @@ class LaunchConfig(
     health_interval_millis: int | None = None
     health_timeout_millis: int | None = None
     health_start_period_millis: int | None = None
+    health_start_interval_millis: int | None = None
     health_retries: int | None = None
     volume_options: dict[str, VolumeOptions] = {}
     """By the name that a volume has in `data_volumes`."""

@@ -38,6 +38,8 @@ class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Pause after the containers of a batch have started."""
     start_first: bool = False
     """Start the new container before the old one stops: the service never has fewer containers than its scale."""
+    start_together: bool = False
+    """Whether an upgrade that starts first makes one batch of all containers. Otherwise `batch_size` applies."""
 
 
 class UsualPace(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -120,6 +120,7 @@ NEWER_FIELDS: dict[str, Field] = {
     ),
     "healthIntervalMillis": _option("int", "the time between two runs of Docker's health check"),
     "healthRetries": _option("int", "how many failed health checks in a row make the container unhealthy"),
+    "healthStartIntervalMillis": _option("int", "the time between two health checks of a starting container"),
     "healthStartPeriodMillis": _option("int", "the time after a start in which failed health checks do not count"),
     "healthTimeoutMillis": _option("int", "the time that one run of Docker's health check may take"),
     "ipcMode": _option("enum", "the container's IPC namespace", options=("host", "private", "shareable", "none")),

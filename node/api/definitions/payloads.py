@@ -84,6 +84,9 @@ _SERVICES = (
         ),
         launchConfig=define("launchConfig", CREATE | NULLABLE),
         monitorMillis=define("int", CREATE | NULLABLE, min=0, description=_MONITOR),
+        startTogether=define(
+            "boolean", CREATE | NULLABLE, description="whether all new containers are one batch, if they start first"
+        ),
         newAfterIndex=define(
             "int",
             NULLABLE,

@@ -57,6 +57,7 @@ def upgrade_values(row: Service) -> Values | None:
         "intervalMillis": upgrade.interval_ms,
         "launchConfig": launch_config_values(row.launch, version),
         "monitorMillis": upgrade.monitor_ms or None,
+        "startTogether": upgrade.start_together,
         "newAfterIndex": upgrade.after,
         "newUntilIndex": upgrade.until,
         "previousImageDigests": digest_values(upgrade.previous_builds),
@@ -120,6 +121,7 @@ def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | U
         batch_size=strategy.get("batchSize") or 1,
         interval_ms=strategy.get("intervalMillis") or 2000,
         start_first=bool(strategy.get("startFirst")),
+        start_together=bool(strategy.get("startTogether")),
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
         monitor_ms=strategy.get("monitorMillis") or 0,
         abandon_data=tuple(strategy.get("abandonData") or ()),
@@ -212,12 +214,13 @@ _PACE_FIELDS = {
     "monitorMillis": "monitor_ms",
     "rollbackAfterMillis": "roll_back_after_ms",
     "startFirst": "start_first",
+    "startTogether": "start_together",
 }
 UPGRADE_PACE = Definition(
     id="upgradePace",
     plural="upgradePaces",
     fields={name: define("int", CREATE | NULLABLE, min=0) for name in _PACE_FIELDS}
-    | {"startFirst": define("boolean", CREATE | NULLABLE)},
+    | {name: define("boolean", CREATE | NULLABLE) for name in ("startFirst", "startTogether")},
     acl={"admin": "c", "project": "c"},
 )
 """The batch size, timing and start order with which a redeploy upgrades a service."""

@@ -104,8 +104,9 @@ def _as_release(stack: Stack, key: str, moves: Sequence[RedeployMove | None]) ->
         if not isinstance(move.command, UpgradeService):
             return move
         # Only the release decides about a rollback, since it spares services that have started on their data.
-        pace = move.service.pace or UsualPace(start_first=can_start_first(move.service, ()))
-        upgrades.append(replace(move.command, roll_back_after_ms=None, start_first=pace.start_first))
+        pace = move.service.pace or UsualPace(start_first=can_start_first(move.service, ()), start_together=True)
+        order = {"start_first": pace.start_first, "start_together": pace.start_together}
+        upgrades.append(replace(move.command, roll_back_after_ms=None, **order))
     if len(known) < len(moves):
         return None
     return RedeployMove(known[0].service, DeployRelease(id=stack.id, key=key, changes=tuple(upgrades)))

@@ -464,6 +464,7 @@ def _upgrade_to(view: StackView, row: Service, version: LaunchVersion, released:
         batch_size=pace.batch_size,
         interval_ms=pace.interval_ms,
         start_first=pace.start_first and can_start_first(row, launches_of(version.launch, version.sidekicks)),
+        start_together=pace.start_together,
         monitor_ms=pace.monitor_ms or STEADY_MS,
         skip_dependencies=tuple(sorted({*row.depends_on, *(released.settings.depends_on or ())})),
     )

@@ -365,6 +365,7 @@ def upgrade_strategy_body(service: ComposeService) -> Json:
         "batchSize": service.strategy.batch_size,
         "intervalMillis": service.strategy.interval_ms,
         "startFirst": service.strategy.start_first,
+        "startTogether": service.strategy.start_together,
         "rollbackAfterMillis": service.strategy.roll_back_after_ms,
         "monitorMillis": service.strategy.monitor_ms or None,
     }

@@ -26,6 +26,7 @@ RANGES: Mapping[str, tuple[int, int]] = {
     "cpu_quota": (1000, _LARGEST),
     "health_interval_millis": (0, DAY * 1000 * 365),
     "health_retries": (0, 2**31 - 1),
+    "health_start_interval_millis": (0, DAY * 1000 * 365),
     "health_start_period_millis": (0, DAY * 1000 * 365),
     "health_timeout_millis": (0, DAY * 1000 * 365),
     "memory_swappiness": (0, 100),

@@ -172,6 +172,7 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
         start_first=command.start_first and _may_start_first(txn, row, moved, unfinished),
+        start_together=command.start_together,
         previous=row.launch if unfinished is None else unfinished.previous,
         previous_sidekicks=row.sidekicks if unfinished is None else unfinished.previous_sidekicks,
         interim=interim,

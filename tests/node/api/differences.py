@@ -61,6 +61,7 @@ DIFFERENCES = (
     (r"inServiceUpgradeStrategy field extra rollbackAfterMillis", "rolls back by itself"),
     (r"containerExec field extra (environment|user|workingDir)", "as in `docker exec`"),
     (r"serviceUpgrade field extra finished", "tells the last upgrade from one in progress"),
+    (r"inServiceUpgradeStrategy field extra startTogether", "replaces all replicas at once, without a gap"),
     (r"inServiceUpgradeStrategy field extra monitorMillis", "notices new containers that crash after a while"),
     (r"inServiceUpgradeStrategy field extra new(After|Until)Index", "which containers an upgrade made"),
     (r"type launchVersion|service links extra launchVersions", "what a service ran before"),

@@ -67,3 +67,11 @@ def test_database_is_not_advised_to_share() -> None:
     stack = RunningStack({"web": in_state(old, "active")._replace(anonymous_volumes=("/var/lib/postgresql/data",))})
     note = plan_project(project("image: 'postgres:17', user: x"), stack, RELEASE)[0].remarks[0]
     assert ("two database servers" in note, "shared" in note) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("config", "together"), [("order: start-first", True), ("parallelism: 1", False), ("delay: 5s", False)]
+)
+def test_replicas_start_together_unless_the_files_set_a_pace(config: str, together: bool) -> None:
+    old, new = (project(f"image: {each}, deploy: {{replicas: 3, update_config: {{{config}}}}}") for each in "ab")
+    assert release(old, new).wanted.strategy.start_together == together

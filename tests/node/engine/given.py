@@ -87,6 +87,7 @@ NOT_FOR_DOCKER = {
 }
 TRIED_ALONE = {
     "device_requests": "a container with them starts only on a host with such devices",
+    "health_start_interval_millis": "Docker knows it since version 25",
     "uts": "it does not go with a hostname",
     "platform": "a container does not show it",
     "volume_options": "the volume has them",

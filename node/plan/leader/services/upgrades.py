@@ -238,7 +238,7 @@ def _next_batch(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: li
     if plan.now < _next_batch_at(plan, upgrade, slots) <= plan.now + upgrade.interval_ms:
         return []
     waiting.sort(key=lambda slot: (_is_stuck(plan, slot), not slot.is_down))
-    return waiting[: upgrade.batch_size]
+    return waiting if upgrade.start_first and upgrade.start_together else waiting[: upgrade.batch_size]
 
 
 def _complete(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Steps[Requeue]:

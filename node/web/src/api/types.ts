@@ -541,6 +541,7 @@ export interface Container extends Resource {
   readonly healthCmd: readonly string[] | null;
   readonly healthIntervalMillis: number | null;
   readonly healthRetries: number | null;
+  readonly healthStartIntervalMillis: number | null;
   readonly healthStartPeriodMillis: number | null;
   readonly healthState: "initializing" | "reinitializing" | "healthy" | "unhealthy" | "updating-healthy" | "updating-unhealthy" | null;
   readonly healthTimeoutMillis: number | null;
@@ -1162,6 +1163,7 @@ export interface InServiceUpgradeStrategy extends Resource {
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly skipDependencies: readonly string[] | null;
   readonly startFirst: boolean;
+  readonly startTogether: boolean | null;
 }
 
 export interface Instance extends Resource {
@@ -1356,6 +1358,7 @@ export interface LaunchConfig extends Resource {
   readonly healthCmd: readonly string[] | null;
   readonly healthIntervalMillis: number | null;
   readonly healthRetries: number | null;
+  readonly healthStartIntervalMillis: number | null;
   readonly healthStartPeriodMillis: number | null;
   readonly healthTimeoutMillis: number | null;
   readonly hostname: string | null;
@@ -2115,6 +2118,7 @@ export interface SecondaryLaunchConfig extends Resource {
   readonly healthCmd: readonly string[] | null;
   readonly healthIntervalMillis: number | null;
   readonly healthRetries: number | null;
+  readonly healthStartIntervalMillis: number | null;
   readonly healthStartPeriodMillis: number | null;
   readonly healthTimeoutMillis: number | null;
   readonly hostname: string | null;
@@ -2507,6 +2511,7 @@ export interface UpgradePace extends Resource {
   readonly monitorMillis: number | null;
   readonly rollbackAfterMillis: number | null;
   readonly startFirst: boolean | null;
+  readonly startTogether: boolean | null;
 }
 
 export interface UserPreference extends Resource {
@@ -2550,6 +2555,7 @@ export interface VirtualMachine extends Resource {
   readonly healthCmd: readonly string[] | null;
   readonly healthIntervalMillis: number | null;
   readonly healthRetries: number | null;
+  readonly healthStartIntervalMillis: number | null;
   readonly healthStartPeriodMillis: number | null;
   readonly healthState: "healthy" | "unhealthy" | "updating-healthy" | "updating-unhealthy" | "initializing" | null;
   readonly healthTimeoutMillis: number | null;

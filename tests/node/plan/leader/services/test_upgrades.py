@@ -108,6 +108,14 @@ def test_upgrade_replaces_all_in_batches_and_keeps_the_old_ones(batch: int, star
     assert cluster.most <= 5 + batch
 
 
+@pytest.mark.parametrize(("start_first", "fewest", "most"), [(True, 5, 10), (False, 4, 5)])
+def test_replicas_start_together_only_beside_the_old_ones(start_first: bool, fewest: int, most: int) -> None:
+    cluster = Cluster(scale=5)
+    cluster.upgrade(start_together=True, start_first=start_first)
+    assert (cluster.run(), cluster.images()) == ("upgraded", [NEW_IMAGE] * 5)
+    assert (cluster.fewest >= fewest, cluster.most >= most) == (True, True)
+
+
 def test_batches_are_as_far_apart_as_was_asked_for() -> None:
     cluster, begun = Cluster(scale=3), list[int]()
     cluster.upgrade()
