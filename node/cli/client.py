@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from functools import cache, partial
 from typing import Any
 
-from node.cli.errors import CliError, NoNode, abandon_flags
+from node.cli.errors import CliError, ContactLost, NoNode, abandon_flags
 from node.cli.output import render_moment
 from node.cli.reach import Target
 from node.cli.trust import explain_verify_error, make_trust_context, read_authority
@@ -113,6 +113,7 @@ class Client:
         if target.socket is not None:
             _check_socket(target.socket)
         self._note = note
+        self._has_answered = False
         self.warns_if_stale = True
         """Whether to warn, once, that responses come from a node without a leader."""
         self._sleep = sleep
@@ -218,16 +219,20 @@ class Client:
         headers = {} if content is None else {"Content-Type": "application/json"}
         span = httpx.Timeout(timeout or TIMEOUT, connect=min(timeout or TIMEOUT, CONNECT_TIMEOUT))
         try:
-            return self._http.request(
+            response = self._http.request(
                 method, path, content=content, params=params or None, headers=headers, timeout=span
             )
         except httpx.HTTPError as error:
+            what, why = f"{self.target.place} did not answer the request", str(error) or type(error).__name__
             if method not in _READ_METHODS and not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
-                why = str(error) or type(error).__name__
-                raise CliError(f"{self.target.place} did not answer the request", why, _CHECK_OUTCOME) from None
+                raise ContactLost(f"{what}, so its outcome is unknown", why, _CHECK_OUTCOME) from None
             failure = unreachable(error, self.target)
+            if self._has_answered and isinstance(error, httpx.ProtocolError):
+                failure = CliError(what, why, "its daemon may have ended: see `node status` on that host")
             failure.is_failed_read = method in _READ_METHODS
             raise failure from None
+        self._has_answered = True
+        return response
 
     def _warn_if_stale(self, response: httpx.Response) -> None:
         since = response.headers.get(STALE_SINCE)
@@ -284,7 +289,9 @@ def failure_of(method: str, status: int, found: Mapping[str, Any], target: Targe
         return ApiFailure(status, found, what, try_)
     is_unavailable = status == 503 or (status in _UNAVAILABLE_STATUSES and "code" not in found)  # A proxy has no code.
     if is_unavailable and _may_have_happened(method, found):
-        return ApiFailure(status, found, "the cluster did not confirm the change in time", _CHECK_OUTCOME)
+        failure = ApiFailure(status, found, "the cluster did not confirm the change in time", _CHECK_OUTCOME)
+        failure.exit_code = ContactLost.exit_code
+        return failure
     if found.get("reason") == "LoginProviderDown":
         try_ = "an administrator finds the reason in the log of that host"
         return ApiFailure(status, found, "the login provider cannot be asked", try_)

@@ -88,7 +88,7 @@ class NotConverged(CliError):
 
 
 class ContactLost(CliError):
-    """The cluster accepted the change, but the node became unreachable before the change was complete."""
+    """The node became unreachable after a change was sent, so that its outcome is unknown."""
 
     exit_code = NOT_CONVERGED
 

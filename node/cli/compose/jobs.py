@@ -20,7 +20,7 @@ from node.cli.crashes import (
     last_lines,
     runs_once,
 )
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError, ContactLost, Interrupted, NotConverged
 from node.cli.following import PollResult, follow
 from node.cli.names import REMOVAL_STATES
 from node.cli.output import clean, message_of
@@ -72,7 +72,8 @@ def errors_about(noun: str, name: str) -> Iterator[None]:
     try:
         yield
     except CliError as error:
-        raise CliError(f"{noun} {name}: {error.message}", error.why, error.try_) from None
+        kind = ContactLost if error.exit_code == ContactLost.exit_code else CliError
+        raise kind(f"{noun} {name}: {error.message}", error.why, error.try_) from None
 
 
 def run_jobs(

@@ -100,6 +100,12 @@ def test_change_with_an_unknown_outcome_is_sent_once_whatever_the_message_says(
     assert (submitted.count(CreateStack), caught.value.message) == (1, "the cluster did not confirm the change in time")
 
 
+def test_change_has_an_unknown_outcome_if_the_daemon_ends_during_the_request() -> None:
+    with answering(b"") as url, closing(Client(Target(url))) as client, pytest.raises(CliError) as caught:
+        client.post("/v1/environments", {"name": "shop"})
+    assert (caught.value.exit_code, "outcome is unknown" in caught.value.message) == (3, True)
+
+
 def test_change_has_an_unknown_outcome_if_the_node_does_not_say() -> None:
     clock, raw = Time(), b'HTTP/1.0 503 No\r\nRetry-After: 1\r\n\r\n{"type": "error", "detail": "no leader"}'
     with (

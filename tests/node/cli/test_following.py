@@ -187,3 +187,10 @@ def test_later_ctrl_c_ends_the_cleanup_and_names_the_container(stalled: Typed, m
     monkeypatch.setattr("node.cli.ending.REPEAT_WINDOW", 0)
     result = stalled("run", "--name", "job", "--rm", "alpine")
     assert (result.code, "job may be left" in result.err) == (130, True), result.err
+
+
+def test_line_is_not_printed_again_when_those_before_it_end(capsys: pytest.CaptureFixture[str]) -> None:
+    display, lines = PlainDisplay(), [f"service {number}" for number in range(100)]
+    for done in range(100):
+        display.show(lines[done:])
+    assert capsys.readouterr().err.splitlines() == lines
