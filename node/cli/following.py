@@ -4,6 +4,7 @@ A command supplies one function that reads the current status.  `follow` owns ev
 display, --no-wait, --wait-timeout and Ctrl-C.  It never cancels the change that it waits for.
 """
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -39,6 +40,12 @@ class PollResult[T]:
     """Seconds that are added to the timeout, because the cluster itself waits that long."""
     min_pause: float = 0.0
     """Least number of seconds until the next poll."""
+
+
+def patience(session: ApiSession) -> int | None:
+    """Return --wait-timeout in whole seconds and up to a day, for a change that the cluster would give up by itself."""
+    timeout = session.settings.wait_timeout
+    return None if timeout is None else math.ceil(min(timeout, 86_400))
 
 
 def follow[T](

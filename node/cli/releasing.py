@@ -1,12 +1,11 @@
 """Starts releases of a stack and follows them.  The cluster carries a release out, also if the command ends."""
 
-import math
 import uuid
 from collections.abc import Sequence
 from typing import Any
 
 from node.cli.errors import CliError, abandon_flags
-from node.cli.following import PollResult, follow
+from node.cli.following import PollResult, follow, patience
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession
 lazy from node.cli.client import ApiFailure
@@ -16,7 +15,6 @@ Json = dict[str, Any]
 OPEN_STATES = ("deploying", "rolling-back")
 WAIT_TIMEOUT = 360.0
 """Seconds to wait without progress; longer than the cluster's own deadline, so that the outcome is reported."""
-MAX_TIMEOUT = 86_400
 
 
 def list_releases(session: ApiSession, stack: Json) -> list[Json]:
@@ -26,8 +24,8 @@ def list_releases(session: ApiSession, stack: Json) -> list[Json]:
 
 def run_release(session: ApiSession, stack: Json, action: str, body: Json) -> Json:
     """Begin a release with the stack's action `release` or `restorerelease`, and go on as `follow_release`."""
-    key, timeout = str(uuid.uuid4()), session.settings.wait_timeout
-    body = body | {"key": key, "timeout": timeout and math.ceil(min(timeout, MAX_TIMEOUT))}
+    key = str(uuid.uuid4())
+    body = body | {"key": key, "timeout": patience(session)}
     return follow_release(session, session.act("stack", stack["id"], action, body), key)
 
 

@@ -182,7 +182,8 @@ def _plan(
         for planned in plan:
             planned.wanted = planned.wanted and _resolve_balancer(planned.wanted, state, certificates)
             check_certificates(state, stack.environment_id, planned.wanted.config.domains if planned.wanted else ())
-        return project, plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
+        notes = (f"{each.name}: {note}" for each in plan for note in (each.note, *each.remarks) if note)
+        return project, plan, (*project.warnings, *notes)
     except PlanError as error:
         raise _refusal(error) from None
 

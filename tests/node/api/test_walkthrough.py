@@ -113,7 +113,7 @@ async def test_step_2_open_and_closed() -> None:
     )
     end = (
         '"swarm":false,"transitioning":"no","transitioningMessage":null,'
-        '"transitioningProgress":null,"uuid":"adminProject"}'
+        '"transitioningProgress":null,"uuid":"adminProject","volumeAliases":null}'
     )
     assert response.body.decode().startswith(start)
     assert response.body.decode().endswith(end)

@@ -17,7 +17,7 @@ OWN_FILES = {
     "restarts.py": 2,
     "rsync.py": 1,
     "secret_folder.py": 3,
-    "project_mounts.py": 6,
+    "project_mounts.py": 7,
     "tree_sync.py": 4,
     "build_context.py": 3,
     "buildkit.py": 2,

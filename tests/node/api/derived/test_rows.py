@@ -45,7 +45,8 @@ async def test_volume_is_looked_up_on_its_own_host_and_all_are_worked_out_host_b
     replica = FakeReplica(open_access=True)
     client = Client(replica)
     hosts = [admit(replica, number) for number in (1, 2)]
-    await make_service(client, await make_stack(client), startOnCreate=True, scale=2, launchConfig=LAUNCH)
+    config = LAUNCH | {"labels": {"corral.volumes": "per-host"}}
+    await make_service(client, await make_stack(client), startOnCreate=True, scale=2, launchConfig=config)
     for number, host in enumerate(hosts, 1):
         add_container(replica, 1, host, number, public=50000 + number)
     index = Index(replica.state)
@@ -53,7 +54,7 @@ async def test_volume_is_looked_up_on_its_own_host_and_all_are_worked_out_host_b
     assert len(every) == 6
     assert every == sorted(every)
     assert find_volume(index, every[-1]) is not None
-    assert {host for _, host in index._found} == {hosts[1]}
+    assert {host for _, *hosts_of_key in index._found for host in hosts_of_key} == {hosts[1]}
     first = next(iter(all_volumes(index)))
     assert first is not None
     assert first.id == every[0]
