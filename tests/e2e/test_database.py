@@ -278,7 +278,7 @@ def test_disposable_provider_does_not_cost_an_unrecognised_server_its_rows(datab
     database.wait_ready(home := database.home())
     database.sql(home, "CREATE TABLE rows AS SELECT 1")
     database.cluster.node("h1", "service", "scale", "disposable/db=0")
-    refused = database.cluster.lab.exec("h1", ["node", "host", "rm", home, "--yes"], check=False)
+    refused = database.cluster.lab.exec("h1", ["node", "host", "rm", home, "--force", "--yes"], check=False)
     assert "disposable_data" in refused.stderr
     database.cluster.node("h1", "service", "scale", "disposable/db=1")
     database.wait_ready(home)

@@ -214,7 +214,9 @@ def test_no_label_lets_a_server_start_beside_a_foreign_one(cluster: Cluster) -> 
     try:
         create = f"node service create excused/db {IMAGE} --create-stack {options} {labels} --wait-timeout 10"
         refused = shell(cluster, "h2", create, check=False)
-        assert (refused.returncode != 0, "excused may be serving" in refused.stderr) == (True, True), refused.stderr
+        assert (refused.returncode != 0, "excused outside Corral writes" in refused.stderr) == (True, True), (
+            refused.stderr
+        )
         shell(cluster, "h2", "docker rm -f excused")
         eventually(lambda: "r-excused_db_1" in cluster.docker_names("h2"), "it starts when the other has gone")
     finally:
@@ -284,7 +286,7 @@ def test_no_second_server_starts_where_only_the_host_can_tell(cluster: Cluster, 
         assert len(shell(cluster, "h2", f"docker ps -q --filter name={name}_").stdout.split()) == 1
     finally:
         cluster.node("h1", "stack", "rm", name, "--yes", check=False)
-        shell(cluster, "h2", "rm -rf /var/lib/real")
+        shell(cluster, "h2", "find /var/lib/real -mindepth 1 -delete")
 
 
 def test_server_waits_for_a_script_that_reaches_its_data_through_a_bind_mount_of_the_host(cluster: Cluster) -> None:
@@ -470,8 +472,8 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
     try:
         shell(cluster, "h2", f"docker volume create away; {photos.replace('node compose', str(docker_compose))}")
         eventually(lambda: "reconnecting" in str(cluster.rows("h1", "hosts")), "h2 is down", timeout=90)
-        outcomes = [shell(cluster, "h1", each, check=False) for each in (create, photos)]
-        assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(1, True)] * 2
+        outcomes = [shell(cluster, "h1", each, check=False) for each in (f"{create} --wait-timeout 5", photos)]
+        assert [(each.returncode, "no answer from h2" in each.stderr) for each in outcomes] == [(3, True), (1, True)]
         shell(cluster, "h1", deploy("other", "nginx:1.8-alpine"))
         one_host = deploy("near", "nginx:1.8-alpine, pid: host}, web: {image: nginx:1.8-alpine")
         assert "data of near" in shell(cluster, "h1", one_host, check=False).stderr

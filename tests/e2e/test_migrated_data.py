@@ -94,6 +94,6 @@ def test_inherited_and_untracked_data_stay_where_they_are(installed: Installed) 
     assert (has_row(heir, heir_home), has_row(untracked, home)) == (True, True)
 
     emptied = untracked.compose("up -d", db=server | {"volumes": ["data:/host/pg"]})
-    assert (emptied.returncode > 0, "without its data in /var/lib/pg" in emptied.stderr) == (True, True), emptied.stderr
+    assert (emptied.returncode > 0, "--abandon-data /var/lib/pg" in emptied.stderr) == (True, True), emptied.stderr
     mended = untracked.compose("up -d", db=server | {"volumes": ["/var/lib:/host", "/var/lib/pg:/host/pg"]})
     assert (mended.returncode, has_row(untracked, home)) == (0, True), mended.stderr

@@ -140,7 +140,8 @@ class RemoteStack:
 
     def with_unwritten(self, running: RunningStack) -> RunningStack:
         """Return `running` with the volumes and folders to which no container has written. Listing those is slow."""
-        written = {row["name"] for row in self.session.list("volume", removed_null="") if row["isWritten"]}
+        rows = (row for row in self.session.list("volume", removed_null="") if row["binding"] != "unbound")
+        written = {row["name"] for row in rows if row["isWritten"]}
         services = {}
         for name, each in running.services.items():
             launches = launches_of(each.service.config.launch, each.service.config.sidekicks)

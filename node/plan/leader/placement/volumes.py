@@ -65,8 +65,8 @@ class VolumePlanner:
     def preferences(self, unit: VolumeUnit) -> tuple[Filter, ...]:
         """Return soft filters: the copies that a unit could do without, or else the hosts that suit its new volumes.
 
-        Those are the hosts that linked services allow. Otherwise a stack keeps its data together, since with data on
-        two hosts it fails with either.
+        Those are the hosts on which a folder has been prepared, and those that linked services allow. Otherwise a stack
+        keeps its data together, since with data on two hosts it fails with either.
         """
         needs = [need for need in unit.needs if need.is_on_host] if unit.mode == "follow" else []
         for need in needs:
@@ -75,7 +75,9 @@ class VolumePlanner:
             in_use = (row for row in kept if row.id in self._allocations.holders)
             if hosts := frozenset(row.host_id or 0 for row in [*in_use] or kept):
                 return () if need.is_kept else (HasVolumes(Restriction(hosts, "without its volumes", "")),)
-        found = list[Filter]()
+        answers = (self.index.unbound(unit.environment_id, need.name) for need in needs)
+        prepared = (frozenset(row.found_host_ids) for row in answers if row and row.found_host_ids)
+        found: list[Filter] = [HasVolumes(Restriction(each, "without its empty folder", "")) for each in prepared]
         for other in self._linked(unit) if needs else ():
             for launch in other.launches:
                 hard, _ = affinity_rules(self._state, launch.labels, other.service.id if other.service else None)

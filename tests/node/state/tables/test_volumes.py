@@ -71,10 +71,11 @@ def test_volume_is_bound_where_its_only_copy_is(answers: dict[int, tuple[EngineV
     assert (hosts(state), rows(state)) == ([host_id], [("db", host_id, "bound")])
 
 
-@pytest.mark.parametrize(("size", "host_id"), [(None, 3), (0, 1)])
-def test_folder_is_a_copy_only_if_it_has_files(size: int | None, host_id: int) -> None:
-    folder = EngineVolume("/srv/pg", is_own=False, size_bytes=size)
-    assert hosts(searched(shop(scale=1, launch=PG), NOTHING | {3: (folder,)})) == [host_id]
+@pytest.mark.parametrize(("size", "otherwise"), [(None, []), (0, [1])])
+def test_folder_with_files_ties_and_an_empty_one_only_attracts(size: int | None, otherwise: list[int]) -> None:
+    state, answers = shop(scale=1, launch=PG), NOTHING | {3: (EngineVolume("/srv/pg", is_own=False, size_bytes=size),)}
+    assert hosts(searched(state, answers)) == [3]
+    assert hosts(searched(done(state, c.SetHostState(id=3, state="inactive")), answers)) == otherwise
 
 
 @pytest.mark.parametrize(
