@@ -635,6 +635,9 @@ class StreamingEngine(Engine, Protocol):
     def exec(self, external_id: str, spec: ExecSpec) -> AbstractAsyncContextManager[ExecSession]:
         """Run a command in a running container; at the end of the block its connection is closed."""
 
+    async def exec_detached(self, external_id: str, spec: ExecSpec) -> None:
+        """Start a command in a running container, and leave it running."""
+
     def attach(self, external_id: str) -> AbstractAsyncContextManager[ExecSession]:
         """Connect to the main process of a container, which need not have started."""
 

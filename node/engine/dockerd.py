@@ -552,6 +552,9 @@ class DockerEngine:
         """Run a command in a container."""
         return self._streaming.exec(external_id, spec)
 
+    async def exec_detached(self, external_id: str, spec: ExecSpec) -> None:
+        await self._streaming.exec_detached(external_id, spec)
+
     def attach(self, external_id: str) -> AbstractAsyncContextManager[ExecSession]:
         return self._streaming.attach(external_id)
 

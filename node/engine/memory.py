@@ -443,6 +443,10 @@ class MemoryEngine:
         finally:
             session.close()
 
+    async def exec_detached(self, external_id: str, spec: ExecSpec) -> None:
+        await self._reach()
+        self._find_running(external_id)
+
     def attach(self, external_id: str) -> NoReturn:
         raise EngineError("invalid", "containers in memory have no process to attach to")
 

@@ -98,6 +98,10 @@ class DockerStreams:
                 with trio.move_on_after(HANG_UP_TIMEOUT, shield=True):
                     await session.hang_up()
 
+    async def exec_detached(self, external_id: str, spec: ExecSpec) -> None:
+        """Start a command in a container, and leave it running."""
+        await self._call(lambda client: client.exec_start(self._create(client, external_id, spec), detach=True))
+
     @asynccontextmanager
     async def attach(self, external_id: str) -> AsyncIterator[DockerAttachment]:
         """Connect to the main process."""

@@ -42,7 +42,7 @@ class ReadLog(_Record, frozen=True, tag="logs"):
 
 
 class RunCommand(_Record, frozen=True, tag="exec"):
-    """Run a command in a container."""
+    """Run a command in a container. Without terminal, input and output it is detached: the stream ends at its start."""
 
     container: int
     command: tuple[str, ...]

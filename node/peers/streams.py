@@ -290,11 +290,12 @@ class Streams:
             return self.engine.attach(external_id)
         if isinstance(request, CopyFiles):
             return self.engine.archive(external_id, request.path, request.mode)
-        spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin, output=request.output)
-        spec = replace(spec, user=request.user, working_dir=request.working_dir, environment=request.environment)
-        return self.engine.exec(external_id, spec)
+        return self.engine.exec(external_id, _exec_spec(request))
 
     async def _run_command(self, request: RunCommand | Attach | CopyFiles, stream: StreamEnd) -> Ended | None:
+        if isinstance(request, RunCommand) and not (request.stdin or request.output or request.tty):
+            await self.engine.exec_detached(self._external_id(request.container), _exec_spec(request))
+            return Ended(0)
         ended: Ended | None = None
         async with self._open_session(request) as session, trio.open_nursery() as nursery:
             if isinstance(request, Attach):
@@ -335,6 +336,11 @@ class Streams:
             (self.proc / name).read_text() for name in ("stat", "meminfo", "net/dev", "diskstats")
         )
         return host_sample(stat, memory, net, disks, _now())
+
+
+def _exec_spec(request: RunCommand) -> ExecSpec:
+    spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin, output=request.output)
+    return replace(spec, user=request.user, working_dir=request.working_dir, environment=request.environment)
 
 
 def _describe(host: Host, error: Exception) -> str:

@@ -35,7 +35,9 @@ CONTAINER_EXEC = Definition(
     plural="containerExecs",
     fields={
         "attachStdin": define("boolean", CREATE, default=True),
-        "attachStdout": define("boolean", CREATE, default=True),
+        "attachStdout": define(
+            "boolean", CREATE, default=True, description="with `attachStdin` and `tty` off too, the command is detached"
+        ),
         "command": define("array[string]", CREATE | REQUIRED, is_private=True),
         "environment": define("map[string]", CREATE | NULLABLE, is_private=True),
         "tty": define("boolean", CREATE, default=True),

@@ -12,25 +12,28 @@ from typing import Any
 import click
 import msgspec
 
-from node.cli.commands.compose_containers import down, exec_
+from node.cli.commands.compose_containers import cp, down, exec_
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
-from node.cli.commands.runs import one_off_body, run_container, run_options
+from node.cli.commands.runs import run_container, run_options
 from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
-from node.cli.compose.data import check_required_sources, one_off_mounts
+from node.cli.compose.data import check_required_sources
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
 from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.loading import load_with_stack
+from node.cli.compose.one_offs import one_off_body, prepare_run
 from node.cli.compose.renaming import check_no_path_has_moved, offer_rename
 from node.cli.compose.report import Report, render_planned
 from node.cli.compose.revisions import with_revisions
-from node.cli.compose.stack import has_containers
+from node.cli.compose.scaling import read_scales, with_scales
+from node.cli.compose.stack import config_of, has_containers
 from node.cli.confirming import abandon_option, warn_of_anonymous_volumes
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
+from node.cli.inputs import read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliGroup
 from node.cli.names import REMOVED_STATES, candidates_of
 from node.cli.options import connection_options, list_options, progress_options
@@ -45,7 +48,6 @@ from node.config import VERSION
 from node.state.rules.configs import MAX_SCALE
 
 HINTS = {
-    "cp": "cp STACK/SERVICE:PATH .",
     "images": "image ls",
     "port": "compose ps",
     "ls": "stack ls",
@@ -210,7 +212,7 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
     return bool(shown)
 
 
-def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool) -> PlanOptions:
+def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool, scales: bool) -> PlanOptions:
     """Validate the options of `up`.  It makes a release unless one of them asks for a step of a two-step upgrade."""
     is_release = not any(given[name] for name in ("upgrade", "force_upgrade", "confirm_upgrade", "rollback"))
     given["force_upgrade"] |= given.pop("force_recreate")
@@ -218,8 +220,8 @@ def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool) -> PlanO
     options = PlanOptions(interval_ms=given.pop("interval"), is_release=is_release, **given)
     if options.rollback and (options.confirm_upgrade or options.prune or builds):
         raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
-    if options.rollback and adopts:
-        raise click.UsageError("--rollback does not go with --adopt")
+    if options.rollback and (adopts or scales):
+        raise click.UsageError(f"--rollback does not go with {'--adopt' if adopts else '--scale'}")
     return options
 
 
@@ -271,6 +273,9 @@ def _restore_release(deployment: Deployment, given_up: Sequence[str], *, yes: bo
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
 @click.option("--build", is_flag=True, help="Build the images first.")
+@click.option(
+    "--scale", "scales", multiple=True, metavar="SERVICE=N", help="Number of containers; overrides the files."
+)
 @_shared_options
 @pass_session
 def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
@@ -285,12 +290,14 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"), adopts)
     if sum(map(bool, (where.on, where.here, where.anywhere))) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
-    options = _plan_options(given, builds=builds, adopts=adopts)
+    scales = read_scales(given.pop("scales"))
+    options = _plan_options(given, builds=builds, adopts=adopts, scales=bool(scales))
     warns = not options.rollback
     deploys, creates = warns and not only_plan, warns and not adopts
     deployment = _load_deployment(
         session, services, warns=warns, deploys=deploys, where=where, releases=options.is_release, creates=creates
     )
+    deployment.project = with_scales(deployment.project, deployment.stack, scales)
     if options.rollback and not (services or only_plan) and _restore_release(deployment, options.abandon_data, yes=yes):
         _finish(deployment, choose_services(deployment.project, ()), follows=not detach)
         return
@@ -389,6 +396,7 @@ def stop(session: ApiSession, services: tuple[str, ...], timeout: int | None) ->
     _finish(deployment, names)
 
 
+command.add_command(cp)
 command.add_command(down)
 command.add_command(exec_)
 
@@ -411,12 +419,7 @@ def restart(session: ApiSession, services: tuple[str, ...], batch_size: int, int
 @pass_session
 def scale(session: ApiSession, scales: tuple[str, ...]) -> None:
     """Set the number of containers of services."""
-    given = {}
-    for text in scales:
-        name, _, number = text.partition("=")
-        if not number.isdecimal() or len(number) > 9 or int(number) > MAX_SCALE:
-            raise click.BadParameter(f"expected SERVICE=N with 0 to {MAX_SCALE}, such as web=3, got {text[:60]!r}")
-        given[name] = int(number)
+    given = read_scales(scales)
     deployment = _load_deployment(session, list(given))
     deployment.scale({choose_services(deployment.project, [name])[0]: number for name, number in given.items()})
     _finish(deployment, choose_services(deployment.project, list(given)))
@@ -555,6 +558,8 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
 )
 @click.option("--env", "-e", "variables", multiple=True, metavar="NAME=VALUE", help="Environment variable.")
 @click.option("--no-tty", "-T", is_flag=True, help="Do not allocate a terminal.")
+@click.option("--no-deps", is_flag=True, help="Do not start the services that it needs.")
+@click.option("--build", is_flag=True, help="Build the image first.")
 @run_options
 @click.argument("service")
 @click.argument("words", metavar="[COMMAND]...", nargs=-1, type=click.UNPROCESSED)
@@ -563,12 +568,21 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
 def run(
     session: ApiSession, /, service: str, words: tuple[str, ...], variables: tuple[str, ...], no_tty: bool, **own: Any
 ) -> int:
-    """Run a one-off container with the settings that a service has in the cluster, without its ports and labels."""
-    deployment = _load_deployment(session, [service])
+    """Run a one-off container of a service as the files describe it, without its ports and labels.
+
+    The services that it needs are started, but not upgraded.  The service itself stays as it is, and need not exist.
+    """
+    no_deps, builds = own.pop("no_deps"), own.pop("build")
+    deployment = _load_deployment(session, [service], warns=True, deploys=True, releases=True, creates=True)
     [name] = choose_services(deployment.project, [service])
-    mounts = one_off_mounts(deployment.stack, name, deployment.report)
-    body = one_off_body(session, session.find("service", f"{deployment.stack.name}/{name}"), words, variables)
-    body["dataVolumes"] = mounts
+    if name in deployment.project.services:
+        resolve_built_images(deployment, [service], "all" if builds else "missing", no_deps=no_deps)
+        config = prepare_run(deployment, name, no_deps=no_deps)
+    else:
+        config = config_of(deployment.stack.require(name))
+    body = one_off_body(deployment.stack, config, service, deployment.report)
+    body["environment"] = body.get("environment", {}) | read_pairs(variables, "--env", session.variables)
+    body |= {"command": list(words)} if words else {}
     has_tty = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
     return run_container(session, body | {"tty": has_tty, "stdinOpen": not own["detach"]}, **own)
 

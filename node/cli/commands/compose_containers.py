@@ -1,4 +1,4 @@
-"""`compose exec` and `compose down`, with the meaning that they have in Docker Compose."""
+"""`compose exec`, `cp` and `down`, with the meaning that they have in Docker Compose."""
 
 import json
 import sys
@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from node.cli.commands.copies import copy_files
 from node.cli.commands.execs import command_arguments, run_in_container
 from node.cli.commands.volumes import confirm_removal, remove_volumes
 from node.cli.compose.deployment import Deployment, choose_services
@@ -39,6 +40,7 @@ LISTING_CACHE_TTL = 1.0
     examples=("node compose exec web sh", "node compose exec -T db psql < dump.sql"),
 )
 @click.option("--index", type=click.IntRange(min=1), metavar="N", help="Container number; default: the lowest.")
+@click.option("--detach", "-d", is_flag=True, help="Leave the command running, and discard its output.")
 @click.option("--no-tty", "--no-TTY", "-T", is_flag=True, help="Do not allocate a terminal.")
 @click.option("--user", "-u", metavar="USER", help="Run the command as this user.")
 @click.option("--workdir", "-w", metavar="PATH", help="Working directory of the command.")
@@ -53,25 +55,47 @@ def exec_(
 ) -> int:
     """Run COMMAND in a running container of a service, and exit with its code."""
     words = command_arguments(service, words, "compose exec")
+    first, is_attached = _find_containers(session, service, index, ("running",))[0], not given["detach"]
+    has_tty = is_attached and not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
+    variables = read_pairs(given["variables"], "--env", session.variables)
+    fields = {"user": given["user"], "workingDir": given["workdir"], "environment": variables or None}
+    return run_in_container(
+        session, first, words, interactive=is_attached, has_tty=has_tty, attachStdout=is_attached, **fields
+    )
+
+
+def _find_containers(session: ApiSession, service: str, index: int | None, states: Sequence[str]) -> list[NamedRow]:
+    """Return a service's containers by number: those in the first of `states` that any has. Raises CliError."""
     project, stack, _ = load_with_stack(session, click.get_current_context().obj, [service])
     [primary] = choose_services(project, [service])
     launch = PRIMARY_LAUNCH_CONFIG if service_name(service) == primary else service_name(service)
     stack.refresh(with_containers=True)
-    running = [
+    own = [
         each
         for each in candidates_of(stack.require(primary).get("instances") or ())
-        if each.row["state"] == "running"
-        and each.row["labels"].get("io.rancher.service.launch.config") == launch
+        if each.row["labels"].get("io.rancher.service.launch.config") == launch
         and (index is None or each.names[0].endswith(f"_{index}"))
     ]
-    if not running:
-        number = f" with the number {index}" if index else ""
-        raise CliError(f"service {service} has no running container{number}", try_="see `node compose ps`")
-    first = min(running, key=lambda each: (len(each.names[0]), each.names[0]))
-    has_tty = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
-    variables = read_pairs(given["variables"], "--env", session.variables)
-    fields = {"user": given["user"], "workingDir": given["workdir"], "environment": variables}
-    return run_in_container(session, first, words, interactive=True, has_tty=has_tty, **fields)
+    for state in states:
+        if found := [each for each in own if each.row["state"] == state]:
+            return sorted(found, key=lambda each: (len(each.names[0]), each.names[0]))
+    number = f" with the number {index}" if index else ""
+    raise CliError(f"service {service} has no {' or '.join(states)} container{number}", try_="see `node compose ps`")
+
+
+@click.command(
+    "cp", cls=CliCommand, examples=("node compose cp db:/tmp/dump.sql .", "node compose cp ./site/. web:/srv")
+)
+@click.option("--index", type=click.IntRange(min=1), metavar="N", help="Only the container with this number.")
+@click.argument("source", metavar="[SERVICE:]SOURCE")
+@click.argument("destination", metavar="[SERVICE:]DESTINATION")
+@connection_options(env=False)
+@pass_session
+def cp(session: ApiSession, source: str, destination: str, index: int | None) -> None:
+    """Copy a file or a folder to all containers of a service, or from its first one.  Paths are as for `node cp`."""
+    copy_files(
+        session, source, destination, lambda name: _find_containers(session, name, index, ("running", "stopped"))
+    )
 
 
 @click.command("down", cls=CliCommand, examples=("node compose down", "node compose down -v --remove-orphans"))

@@ -10,7 +10,7 @@ import select
 import shutil
 import sys
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -47,17 +47,26 @@ def command(session: ApiSession, source: str, destination: str) -> None:
     If DESTINATION is a folder, SOURCE is copied into it; FOLDER/. copies only the contents.  With - a tar archive is
     read from standard input, or written to standard output.  Write a local name with a colon as ./a:b.
     """
+    copy_files(session, source, destination, lambda name: [find_running(session, name, or_stopped=True)])
+
+
+def copy_files(session: ApiSession, source: str, destination: str, find: Callable[[str], Sequence[NamedRow]]) -> None:
+    """Copy to all containers that `find` returns for the name before a path, or from the first. Raises CliError."""
     (from_container, source), (to_container, destination) = _split(source), _split(destination)
     if bool(from_container) == bool(to_container) or not source or not destination:
         raise click.UsageError("give one local path and one CONTAINER:PATH")
     if to_container and source != "-":
         os.lstat(source)
-    found = find_running(session, from_container or to_container, or_stopped=True)
-    check_role(session, "container", found, "copy")
-    require_action(found, "copy", f"{found.names[0]} has no files to copy now")
+    containers = find(to_container) if to_container else find(from_container)[:1]
+    if to_container and source == "-" and len(containers) > 1:
+        raise CliError("standard input can go to only one container", try_="choose it with --index")
+    for found in containers:
+        check_role(session, "container", found, "copy")
+        require_action(found, "copy", f"{found.names[0]} has no files to copy now")
     try:
         with exit_on_signals():
-            (_download if from_container else _upload)(session, found, source, destination)
+            for found in containers:
+                (_download if from_container else _upload)(session, found, source, destination)
     except (SocketEnded, tarfile.TarError) as error:
         raise CliError(f"cannot copy {source} to {destination}", clean(str(error))) from None
     except KeyboardInterrupt:

@@ -60,13 +60,13 @@ def run_in_container(
 ) -> int:
     """Run the command `words` in the container `found` with this process's standard streams; return its exit code.
 
-    `fields` are further input of the action `execute`; empty ones are left out.
+    `fields` are further input of the action `execute`; those that are None are left out.
     """
     name = found.names[0]
     check_role(session, "container", found, "execute")
     require_action(found, "execute", f"nothing can run in {name}")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
-    body |= {key: value for key, value in fields.items() if value}
+    body |= {key: value for key, value in fields.items() if value is not None}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:
         with exit_on_signals():

@@ -18,11 +18,10 @@ from node.cli.commands.execs import attach_stdio
 from node.cli.completing import complete_names
 from node.cli.ending import exit_on_signals, ignore_repeated_signals
 from node.cli.errors import CliError, Interrupted, NotConverged
-from node.cli.finding import containers_of
 from node.cli.following import PROGRESS_DELAY, PollResult, follow
-from node.cli.inputs import check_name, launch_config, launch_options, read_pairs
+from node.cli.inputs import check_name, launch_config, launch_options
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
-from node.cli.names import REMOVAL_STATES, NamedRow
+from node.cli.names import REMOVAL_STATES
 from node.cli.options import connection_options, timeout_option
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession, pass_session
@@ -36,17 +35,6 @@ ONE_OFF_LABEL = "corral.one_off"
 
 Duplicated from node.state.jobs, so that --help need not import that module.
 """
-_SERVICE_ONLY_FIELDS = (
-    "healthCheck",
-    "labels",
-    "networkLaunchConfig",
-    "dataVolumesFromLaunchConfigs",
-    "netAlias",
-    "ports",
-    "publishAllPorts",
-    "restartPolicy",
-)
-"""Fields that a one-off container does not inherit: they would route traffic to it, restart it, or need sidekicks."""
 
 
 def run_options[F: Callable[..., Any]](func: F) -> F:
@@ -101,29 +89,13 @@ def command(
         body["requestedHostId"] = session.find("host", host).id
     if stack is not None:
         stack = session.find("stack", stack).names[0]
-        body |= {"dnsSearch": [_domain_of(stack)], "labels": {NETWORKS_OF_LABEL: stack, **body.get("labels", {})}}
+        body |= {"dnsSearch": [search_domain(stack)], "labels": {NETWORKS_OF_LABEL: stack, **body.get("labels", {})}}
     return run_container(session, body, **own)
 
 
-def _domain_of(stack: str) -> str:
+def search_domain(stack: str) -> str:
+    """Return the DNS domain in which the services of a stack have their short names."""
     return f"{stack.lower()}.rancher.internal"
-
-
-def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
-    """Return the API request body that creates a one-off container with the settings of `service`.
-
-    Ports, labels, health check, restart policy, network aliases and references to sidekicks are left out. If the
-    service has containers, the body requests the host of the first, where the image and the data already are. `words`,
-    if any, replace the service's command. `variables` are extra environment variables, as `NAME=VALUE`.
-    """
-    launch = service.row["launchConfig"]
-    body = {name: value for name, value in launch.items() if name not in _SERVICE_ONLY_FIELDS and value is not None}
-    body["environment"] = (launch.get("environment") or {}) | read_pairs(variables, "--env", session.variables)
-    body["dnsSearch"] = [_domain_of(service.names[0].partition("/")[0]), *(launch.get("dnsSearch") or ())]
-    body["labels"] = {NETWORKS_OF_LABEL: service.names[0]}
-    hosts = [each.row["hostId"] for each in containers_of(session, service) if each.row["state"] not in REMOVAL_STATES]
-    body |= {"requestedHostId": hosts[0]} if hosts else {}
-    return body | ({"command": list(words)} if words else {})
 
 
 def run_container(session: ApiSession, body: Json, *, detach: bool, removes: bool, **given: str | None) -> int:

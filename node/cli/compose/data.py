@@ -79,12 +79,11 @@ def _unsaved_directory(launch: LaunchConfig) -> str:
     return "" if is_mounted else path
 
 
-def one_off_mounts(stack: RemoteStack, name: str, report: Report) -> list[str]:
-    """Return the mounts for a one-off container of the service `name`.
+def one_off_mounts(stack: RemoteStack, launch: LaunchConfig, report: Report) -> list[str]:
+    """Return the mounts for a one-off container with this launch config.
 
     A database's image could start a second server, so it gets the data of the stack's running servers read-only.
     """
-    launch = config_of(stack.require(name)).launch
     if _database_of(launch) is None:
         return list(launch.data_volumes)
     stack.refresh(with_containers=True)

@@ -374,11 +374,11 @@ def upgrade_strategy_body(service: ComposeService) -> Json:
 
 def launch_bodies(config: ServiceConfig) -> Json:
     """Return the API fields with the primary and sidekick launch configs, to create or upgrade a service."""
-    sidekicks = [{**_launch_body(each.launch), "name": each.name} for each in config.sidekicks]
-    return {"launchConfig": _launch_body(config.launch), "secondaryLaunchConfigs": sidekicks}
+    sidekicks = [{**launch_body(each.launch), "name": each.name} for each in config.sidekicks]
+    return {"launchConfig": launch_body(config.launch), "secondaryLaunchConfigs": sidekicks}
 
 
-def _launch_body(launch: LaunchConfig) -> Json:
+def launch_body(launch: LaunchConfig) -> Json:
     body: Json = msgspec.to_builtins(launch)
     body.pop("isBalancer", None)
     body["logConfig"] = {"driver": body.pop("logDriver", None), "config": body.pop("logOptions", {})}

@@ -82,3 +82,29 @@ def test_exec_runs_in_a_service_of_the_files_and_returns_its_exit_code(shop: Com
     assert typed("compose", "exec", "-T", "web", "sh", "-c", "exit 7").code == 7
     assert "no running container with the number 2" in shop("exec --index 2 web echo").err
     assert "`node compose exec -T web sh`" in shop("exec web -T sh").err
+
+
+def test_exec_detached_returns_while_the_command_runs(shop: Compose) -> None:
+    result = shop("exec -d web sleep 1d")
+    assert (result.code, result.out) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("line", "names"),
+    [
+        ("cp compose.yaml web:/a", ["shop_web_1", "shop_web_2"]),
+        ("cp --index 2 compose.yaml web:/a", ["shop_web_2"]),
+        ("cp web:/a .", ["shop_web_1"]),
+        ("cp my_db:/a .", ["shop_my-db_1"]),
+    ],
+)
+def test_cp_writes_to_all_containers_and_reads_from_the_first_even_if_stopped(
+    shop: Compose, monkeypatch: pytest.MonkeyPatch, line: str, names: list[str]
+) -> None:
+    copied = list[str]()
+    for step in ("_upload", "_download"):
+        monkeypatch.setattr(f"node.cli.commands.copies.{step}", lambda _, found, *paths: copied.append(found.names[0]))
+    lines(shop("scale web=2"))
+    lines(shop("stop my_db"))
+    lines(shop(line))
+    assert copied == names

@@ -1,0 +1,91 @@
+"""Prepares the one-off container of `compose run`: what it needs in the cluster, and the request that creates it."""
+
+from dataclasses import replace
+from typing import Any
+
+from node.cli.commands.runs import NETWORKS_OF_LABEL, search_domain
+from node.cli.compose.data import check_required_sources, one_off_mounts
+from node.cli.compose.deployment import Deployment
+from node.cli.compose.report import Report
+from node.cli.compose.stack import RemoteStack, launch_body
+from node.cli.names import REMOVAL_STATES
+from node.compose.diff import merge_for_upgrade
+from node.compose.plan import STOPPED, PlanEntry, PlanOptions
+from node.compose.project import service_name
+from node.model import ServiceConfig
+from node.state.rules.affinity import HOST_LABEL
+from node.state.rules.networks import network_names
+from node.state.service_kinds import runs_containers
+
+_SERVICE_ONLY_FIELDS = (
+    "healthCheck",
+    "labels",
+    "networkLaunchConfig",
+    "dataVolumesFromLaunchConfigs",
+    "netAlias",
+    "ports",
+    "publishAllPorts",
+    "restartPolicy",
+)
+"""Fields that a one-off container does not inherit: they would route traffic to it, restart it, or need sidekicks."""
+
+
+def prepare_run(deployment: Deployment, name: str, *, no_deps: bool) -> ServiceConfig:
+    """Create the secrets and start the dependencies of the service `name`, and return its config from the files.
+
+    Nothing that runs is changed. Raises CliError.
+    """
+    stack = deployment.stack
+    plan = [_additions(each) for each in deployment.plan([name], PlanOptions("create", no_deps=no_deps))]
+    for secret in (each.name for each in plan if each.kind == "secret" and each.steps):
+        stack.put_secret(secret, deployment.project.secrets[secret] or b"")
+    needed = [each for each in plan if each.kind == "service" and each.name != name]
+    if waiting := [each for each in needed if not _is_up(stack, each)]:
+        check_required_sources(stack, waiting)
+        deployment.up([_with_start(stack, each) for each in waiting])
+    wanted = deployment.project.services[name].config
+    return next((merge_for_upgrade(each, wanted) for each in stack.configs() if each.name == name), wanted)
+
+
+def _additions(planned: PlanEntry) -> PlanEntry:
+    """Return an entry that creates what is missing, and changes nothing else."""
+    return replace(planned, steps={"create": planned.steps["create"]} if "create" in planned.steps else {}, warning="")
+
+
+def _is_up(stack: RemoteStack, planned: PlanEntry) -> bool:
+    row = stack.find(planned.name)
+    return row is not None and row["state"] not in (*STOPPED, "activating") and row.get("healthState") != "initializing"
+
+
+def _with_start(stack: RemoteStack, planned: PlanEntry) -> PlanEntry:
+    row = stack.find(planned.name)
+    is_stopped = row is None or row["state"] in STOPPED
+    return replace(planned, steps={**planned.steps, "start": "it is needed"}) if is_stopped else planned
+
+
+def one_off_body(stack: RemoteStack, config: ServiceConfig, typed: str, report: Report) -> dict[str, Any]:
+    """Return the API request that creates a one-off container of a service, or of its sidekick if `typed` names that.
+
+    If the service has containers, it requests the host of the first, where the image and the data already are.
+    """
+    launch = next((each.launch for each in config.sidekicks if each.name == service_name(typed)), config.launch)
+    fields = launch_body(launch).items()
+    body = {name: value for name, value in fields if name not in _SERVICE_ONLY_FIELDS and value is not None}
+    body["dataVolumes"] = one_off_mounts(stack, launch, report)
+    body["dnsSearch"] = [search_domain(stack.name), *launch.dns_search]
+    body["labels"] = {NETWORKS_OF_LABEL: _network_owner(stack, config)}
+    stack.refresh(with_containers=True)
+    containers = (stack.find(config.name) or {}).get("instances") or ()
+    if hosts := [each["hostId"] for each in containers if each.get("hostId") and each["state"] not in REMOVAL_STATES]:
+        return body | {"requestedHostId": hosts[0]}
+    body["labels"] |= {key: value for key, value in config.launch.labels.items() if key.startswith(HOST_LABEL)}
+    return body
+
+
+def _network_owner(stack: RemoteStack, config: ServiceConfig) -> str:
+    """Return the service whose networks a one-off container joins: its own, one with the same, or else the stack."""
+    if stack.find(config.name):
+        return f"{stack.name}/{config.name}"
+    wanted = set(network_names(config, stack.name))
+    alike = (each for each in stack.configs() if runs_containers(each) and {*network_names(each, stack.name)} == wanted)
+    return next((f"{stack.name}/{each.name}" for each in alike), stack.name)
