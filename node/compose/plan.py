@@ -15,9 +15,10 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from node.compose.diff import Difference, compare, merge_for_upgrade
+from node.compose.hosts import PlanHost, find_reserved_port, pick_free_port, published_ports
 from node.compose.project import HASH, ComposeService, Project
 from node.lists import abbreviate
-from node.model import STEADY_MS, LaunchConfig, ServiceConfig
+from node.model import STEADY_MS, LaunchConfig, PortBinding, ServiceConfig
 from node.state.jobs import runs_once
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import MOVE_LABEL, is_folder, mounts_with_targets
@@ -26,7 +27,7 @@ from node.state.rules.databases import is_known_server
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent
 from node.state.rules.networks import is_internal_only
-from node.state.rules.published import PortSpec, wanted_ports
+from node.state.rules.published import PortSpec, mapping_text
 from node.state.rules.single_writer import VOLUMES_LABEL, why_old_stops_first
 from node.state.service_kinds import runs_containers
 from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource, lifted_restrictions
@@ -83,6 +84,8 @@ class RunningStack:
     """None if the stack does not exist yet."""
     other_domains: Collection[DomainSource] | None = None
     """The sources of other stacks' domains; None if the built-in balancer is stopped, or its ports do not matter."""
+    hosts: Sequence[PlanHost] = ()
+    """The hosts of the environment; may be empty if the project publishes no ports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +178,7 @@ class PlanError(Exception):
     `no upgrade`: a rollback was requested, but none of the selected services has an upgrade to roll back.
     `removing` and `busy`: the service's state forbids the change. `immutable`: no upgrade can change a differing field.
     `data`: the upgrade would abandon data. `hyphens`: a new name contains `--`.
-    `port`: the service would wait forever for a port of the built-in balancer.
+    `port`: the service would wait forever for a port that Corral or its built-in balancer has.
     """
     name: str = ""
     why: str = ""
@@ -216,7 +219,9 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     removals = [PlanEntry("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
     services = [replace(each, after=order.get(each.name, ())) for each in services]
     if options.command == "up" and _needs_built_in_balancer([*services, *removals], stack):
-        _check_web_ports(services, stack)
+        _check_web_ports(services, project, stack)
+    if options.command == "up":
+        _check_reserved_ports(services, project, stack)
     _note_lifted_restrictions([*services, *removals], stack)
     return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
 
@@ -271,8 +276,9 @@ def _note_lifted_restrictions(plan: Sequence[PlanEntry], stack: RunningStack) ->
 
 def web_ports(config: ServiceConfig) -> list[PortSpec]:
     """Return the ports of a service that the built-in balancer publishes too."""
-    ports = (port for launch in launches_of(config.launch, config.sidekicks) for port in wanted_ports(launch))
-    return [port for port in ports if port.protocol == "tcp" and port.public in (HTTP_PORT, HTTPS_PORT)]
+    return [
+        port for port in published_ports(config) if port.protocol == "tcp" and port.public in (HTTP_PORT, HTTPS_PORT)
+    ]
 
 
 def _needs_built_in_balancer(plan: Sequence[PlanEntry], stack: RunningStack) -> bool:
@@ -286,17 +292,33 @@ def _needs_built_in_balancer(plan: Sequence[PlanEntry], stack: RunningStack) -> 
     return serves_labels or "field" in stack.other_domains or any(each.domains for each in configs)
 
 
-def _check_web_ports(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
+def _check_web_ports(plan: Sequence[PlanEntry], project: Project, stack: RunningStack) -> None:
     """Raise PlanError if a service gains port 80 or 443. A service that had its port before the balancer keeps it."""
     held = {port.public for each in stack.services.values() for port in web_ports(each.service.config)}
     for each in plan:
         for port in web_ports(each.wanted.config) if each.wanted and each.steps.keys() & {"create", "upgrade"} else ():
             if port.public not in held:
                 why = f"the built-in balancer needs port {port.public} on every host, for the environment's domains"
-                # The balancer ends TLS itself, so a container's port for HTTPS is no target.
-                target = port.private if port.public == HTTP_PORT else "HTTP_PORT"
-                domain = f"`x-corral: {{domains: [{each.name.lower()}.example.com:{target}]}}`"
-                raise PlanError("port", each.name, why, f"replace the port with {domain}, or publish another port")
+                raise PlanError("port", each.name, why, _advice_on_port(each.name, port, project, stack))
+
+
+def _check_reserved_ports(plan: Sequence[PlanEntry], project: Project, stack: RunningStack) -> None:
+    """Raise PlanError if no host could ever take a new container, because Corral itself has one of its ports."""
+    for each in plan:
+        is_placed = each.wanted and each.wanted.config.scale and each.steps.keys() & {"create", "upgrade"}
+        if each.wanted and is_placed and (found := find_reserved_port(each.wanted.config, stack.hosts)):
+            raise PlanError("port", each.name, found[1], _advice_on_port(each.name, found[0], project, stack))
+
+
+def _advice_on_port(name: str, port: PortSpec, project: Project, stack: RunningStack) -> str:
+    services = (*project.services.values(), *(each.service for each in stack.services.values()))
+    free = pick_free_port(port.public or 0, stack.hosts, (each.config for each in services))
+    mapping = mapping_text(PortBinding(public=free, private=port.private, protocol=port.protocol, bind=port.bind))
+    advice = f'publish a free port, such as "{mapping.removesuffix("/tcp")}"'
+    # The balancer ends TLS itself, so a container's port for HTTPS is no target.
+    target = "HTTP_PORT" if HTTPS_PORT in (port.public, port.private) else port.private
+    domain = f"`x-corral: {{domains: [{name.lower()}.example.com:{target}]}}`"
+    return f"replace the port with {domain}, or {advice}" if port.protocol == "tcp" else advice
 
 
 def _plan_isolation(project: Project, stack: RunningStack, options: PlanOptions) -> Iterator[PlanEntry]:

@@ -50,7 +50,7 @@ from node.state.rules.configs import (
     check_scale,
 )
 from node.state.rules.engine import check_for_engine
-from node.state.rules.published import check_dns_port, port_text
+from node.state.rules.published import check_dns_port, check_metadata_address, port_text
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.secret_references import UnsupportedReferenceError, check_references
 from node.state.rules.single_writer import check_writers
@@ -416,6 +416,7 @@ def _launch(entry: ServiceEntry) -> LaunchConfig:
         check_launch(launch)
         check_for_engine(launch)
         check_dns_port(launch)
+        check_metadata_address(launch)
         check_labels(labels)
         check_mounts(launch)
     return launch

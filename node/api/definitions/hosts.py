@@ -41,6 +41,7 @@ from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import capacity_of, reserved_on
+from node.state.rules.published import own_ports_by_text
 from node.state.tables.clouds import machine_of_host
 
 MAX_LISTED = 100
@@ -120,6 +121,7 @@ def _values(call: Call, row: Host) -> Values:
         "physicalHostId": format_id("physicalHost", row.id),
         "overlaySubnet": row.subnet or None,
         "publicEndpoints": endpoints_of(call, _containers(call, row)),
+        "reservedPorts": own_ports_by_text(row),
         "volumeMoves": move_values(row),
     }
 
@@ -223,6 +225,9 @@ HOST = Definition(
         "overlaySubnet": define("string", NULLABLE, description="the host's subnet of the overlay network"),
         "physicalHostId": define("reference[physicalHost]", NULLABLE, max_length=255),
         "publicEndpoints": define("array[publicEndpoint]", NULLABLE),
+        "reservedPorts": define(
+            "map[string]", description="what Corral itself uses ports of the host for, by port, such as `8080/tcp`"
+        ),
         "volumeMoves": define(
             "array[json]",
             description=(

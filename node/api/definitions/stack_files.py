@@ -7,7 +7,7 @@ that command without pausing, so the MAX_ constants bound the work per stack.  T
 but neither the files nor the environment variables of this host.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -49,6 +49,7 @@ from node.state.rules.affinity import ON_LABEL
 from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import unwritten_sources, volumes_in_use
+from node.state.rules.published import own_ports_by_text
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.traffic.domain_edits import keep_manual_changes
@@ -56,6 +57,7 @@ from node.state.traffic.domains import DomainSource, is_built_in_balancer, publi
 from node.state.units import launches_of
 lazy from node.compose.aliases import with_docker_names
 lazy from node.compose.document import ComposeError
+lazy from node.compose.hosts import PlanHost
 lazy from node.compose.pinning import pick_common_host, pin_project, why_one_host
 lazy from node.compose.plan import (
     STOPPED,
@@ -177,7 +179,8 @@ def _plan(
     try:
         is_isolated = stack.is_isolated if isinstance(stack, Stack) else None
         domains = _other_domains(state, stack.environment_id, {row.id for row in rows})
-        deployed = RunningStack(running, certificates=certificates, is_isolated=is_isolated, other_domains=domains)
+        hosts = _hosts(state, stack.environment_id)
+        deployed = RunningStack(running, {}, (), certificates, is_isolated, domains, hosts)
         plan = plan_project(project, deployed, options)
         for planned in plan:
             planned.wanted = planned.wanted and _resolve_balancer(planned.wanted, state, certificates)
@@ -200,6 +203,14 @@ def _running(state: State, rows: Sequence[Service]) -> dict[str, RunningService]
         service = to_compose_service(state, row)
         found[row.name.lower()] = RunningService(service, row.state, actions, anonymous_paths(own), unwritten)
     return found
+
+
+def _hosts(state: State, environment_id: int) -> list[PlanHost]:
+    published = defaultdict[int | None, set[int]](set)
+    for row in state.containers.values():
+        published[row.host_id].update(port.public for port in row.ports if row.removed is None)
+    own = (row for row in state.hosts.values() if row.environment_id == environment_id and row.removed is None)
+    return [PlanHost(row.id, row.rule_labels, own_ports_by_text(row), published[row.id]) for row in own]
 
 
 def _other_domains(state: State, environment_id: int, own: Collection[int]) -> set[DomainSource] | None:

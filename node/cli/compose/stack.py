@@ -22,6 +22,7 @@ from node.cli.names import REMOVAL_STATES
 from node.cli.output import clean
 from node.cli.releasing import list_releases
 from node.cli.session import ApiSession
+from node.compose.hosts import PlanHost, published_ports
 from node.compose.plan import (
     STOPPED,
     DataLossError,
@@ -34,6 +35,7 @@ from node.compose.plan import (
 )
 from node.compose.project import ComposeService, Project, named_volumes, with_names
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
+from node.model.hosts import NAME_LABEL
 from node.state.resources.volumes import sources_of
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import DomainSource
@@ -122,7 +124,20 @@ class RemoteStack:
         is_isolated = None if self.row is None else bool(self.row.get("isolated"))
         certificates = self._certificates if has_certificates else ()
         domains = self._other_domains() if any(web_ports(each.config) for each in project.services.values()) else None
-        return RunningStack(services, secrets, targets, certificates, is_isolated, domains)
+        hosts = self.hosts() if any(published_ports(each.config) for each in project.services.values()) else ()
+        return RunningStack(services, secrets, targets, certificates, is_isolated, domains, hosts)
+
+    def hosts(self) -> list[PlanHost]:
+        """Fetch the hosts of the environment."""
+        return [
+            PlanHost(
+                parse_id(row["id"]) or 0,
+                {**(row.get("labels") or {}), NAME_LABEL: row["name"]},
+                row.get("reservedPorts") or {},
+                {each["port"] for each in row.get("publicEndpoints") or ()},
+            )
+            for row in self.session.list("host", removed_null="")
+        ]
 
     def _other_domains(self) -> set[DomainSource] | None:
         client, scope, own = self.session.client, self.session.scope, self.row and self.row["id"]
@@ -379,6 +394,7 @@ def launch_bodies(config: ServiceConfig) -> Json:
 
 
 def launch_body(launch: LaunchConfig) -> Json:
+    """Return a launch config as the API takes it."""
     body: Json = msgspec.to_builtins(launch)
     body.pop("isBalancer", None)
     body["logConfig"] = {"driver": body.pop("logDriver", None), "config": body.pop("logOptions", {})}

@@ -128,6 +128,11 @@ def own_ports(host: Host) -> dict[tuple[str, int], str]:
     }
 
 
+def own_ports_by_text(host: Host) -> dict[str, str]:
+    """Return `own_ports` with keys such as `8080/tcp`."""
+    return {f"{port}/{protocol}": purpose for (protocol, port), purpose in own_ports(host).items()}
+
+
 def check_dns_port(launch: LaunchConfig) -> None:
     """Raise RefusedError if `launch` publishes port 53 on an address that Corral's DNS server occupies."""
     taken = {*ANY_ADDRESS, NAMESERVER_ADDRESS} - _ANY_IPV4

@@ -174,7 +174,7 @@ DIFFERENCES = (
     (r"\w+ field extra validHostIds", "limits the choice of hosts; Rancher hides it from these roles"),
     (r"serviceExposeMap field extra hostname", "what an external service with a host name stands for"),
     (r"externalService field (healthCheck\.update|externalIpAddresses\.max\w+)", "no container has to be replaced"),
-    (r"host field extra (agentIpAddress|nodeId|overlaySubnet)", "how other hosts reach this one"),
+    (r"host field extra (agentIpAddress|nodeId|overlaySubnet|reservedPorts)", "how other hosts reach this one"),
     (
         r"(launch|secondaryLaunch)Config field missing \w+",
         "read-only fields of containers",

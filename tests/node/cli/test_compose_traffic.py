@@ -7,6 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 
@@ -332,3 +333,34 @@ def test_traefik_may_have_port_80_if_all_domains_come_from_its_labels(compose: C
     for image, code in (("a", 1), ("traefik", 0)):
         write(ON_PORT_80.replace("image: a", f"image: {image}"))
         assert compose("up --plan").code == code
+
+
+@pytest.mark.parametrize(
+    ("port", "said"),
+    [
+        ("8080:80", 'web.example.com:80]}`, or publish a free port, such as "8082:80"'),
+        ("127.0.0.1:8090:80", '"127.0.0.1:8091:80"'),
+        ("8090:53/udp", "on every host, for gossip"),
+        ("51820:51820/udp", '"51821:51820/udp"'),
+        ("942:80", "reserved for Corral's DNS and metadata"),
+    ],
+)
+def test_plan_refuses_a_port_of_corral_and_proposes_a_free_one(
+    compose: Compose, typed: Typed, served: Served, port: str, said: str
+) -> None:
+    typed("service", "create", "other/site", "a", "--create-stack", "-p", "8081:80")
+    write(text := f"services: {{web: {{image: a, ports: ['{port}']}}}}")
+    for refused in map(compose, ("up --plan", "up -d")):
+        assert (refused.code, said in refused.err) == (1, True)
+    assert (said in refusal(served, text), list(services(served))) == (True, ["site"])
+
+
+def test_plan_accepts_a_port_of_corral_that_one_allowed_host_has_free(compose: Compose, served: Served) -> None:
+    state = served.replica.state
+    moved = msgspec.structs.replace(state.hosts[2], api_port=9000, state="inactive")
+    served.replica._put(msgspec.structs.replace(state, hosts=state.hosts | {2: moved}))
+    write(
+        "services: {web: {image: a, ports: ['8080:80', '8080:80/udp']}, off: {image: a, scale: 0, ports: ['8090:1']}}"
+    )
+    assert compose("up --plan").code == 0
+    assert "on every host that the service may use, for the API" in compose("up --plan --on h1").err
