@@ -47,6 +47,9 @@ class ImageInventory:
         row = self.hosts.get(host_id, {})
         return str(row.get("name") or row.get("hostname") or host_id)
 
+    def is_active(self, host_id: str) -> bool:
+        return self.hosts.get(host_id, {}).get("state") == "active"
+
     def newest(self, name: str, stack_id: str | None) -> Json | None:
         """Return the newest build of the image `name` that no key of another stack than `stack_id` has made."""
         trusted = (each for each in self.images if each.get("builtFor") in (None, stack_id))
@@ -63,7 +66,7 @@ class ImageInventory:
             why = f"the image is for {clean(architecture)}, and the hosts are {', '.join(sorted(set(kinds)))}"
             raise CliError("no host can run it", why, f"`docker build --platform linux/{kinds[0]}`")
         able = [key for key, kind in self.architectures.items() if architecture in (None, kind)]
-        able = [key for key in able if self.hosts.get(key, {}).get("state") == "active"]
+        able = [key for key in able if self.is_active(key)]
         if not able:
             raise CliError("no host can take the image", "none is active and answers", "see `node host ls`")
         last = next((each["builtOn"] for each in self.images if each["name"] == name), None)

@@ -124,7 +124,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
         **_honoured("network", "`default`, `host` or `none`"),
         **_ignored("cache_from cache_to no_cache_filter", "the host that builds has its own cache"),
         **_ignored("tags", "the image is named after its stack and service"),
-        **_ignored("platforms", "the image is for the host that builds it"),
+        **_ignored("platforms", "an image is built for one architecture: the service's `platform` chooses it"),
         **_ignored("shm_size ulimits isolation provenance sbom", "the defaults of the host's Docker apply"),
         **_refused(
             "secrets ssh additional_contexts entitlements privileged", f"hosts do not build with it: {_BY_HAND}"

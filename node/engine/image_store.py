@@ -36,6 +36,7 @@ from node.model.local_images import (
     HostImages,
     LocalImage,
     Origin,
+    architecture_of,
     is_local,
     local_reference,
 )
@@ -78,9 +79,9 @@ class DockerImages:
                 # On the containerd store, release 0.4 has named images by the engine's id.
                 is_engine_id = tag == local_reference(name, row["Id"])
                 image_id = row["Id"] if is_engine_id else self._identities.identify(client, row["Id"])
-                if tag == local_reference(name, image_id):
+                if tag == local_reference(name, image_id, kind := architecture_of(tag)):
                     origin = max(_origins(tags, name).values(), default=Origin())
-                    yield LocalImage(name=name, id=image_id, size_bytes=row["Size"], origin=origin)
+                    yield LocalImage(name=name, id=image_id, size_bytes=row["Size"], origin=origin, architecture=kind)
 
     def _look_up(self, client: Any, name: str) -> Iterator[LocalImage]:
         if ImageBuild(id=name).is_valid:

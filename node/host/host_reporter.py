@@ -106,6 +106,7 @@ def _facts(engine: EngineVersion, hardware: Hardware, kind: str, mtu: int) -> Ho
         storage_driver=engine.storage_driver,
         kernel=engine.kernel,
         os=engine.os,
+        architecture=engine.architecture,
         cpus=engine.cpus,
         cpu_model=hardware.cpu_model,
         cpu_mhz=hardware.cpu_mhz,

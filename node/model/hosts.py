@@ -34,6 +34,8 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     docker_api: str = ""
     kernel: str = ""
     os: str = ""
+    architecture: str = ""
+    """The CPU architecture as Docker names it, such as `amd64`; empty if unknown."""
     cpus: int = 0
     cpu_model: str = ""
     cpu_mhz: int = 0

@@ -1,7 +1,8 @@
 """Local images: those that were built on a host or pushed to one, and that no registry has.
 
-Such an image is called `corral.internal/NAME:ID`, with the first digits of its id.  So its name says that it is never
-pulled, and a new build has a new name.  The state knows nothing else of it: each host says what its Docker has.
+Such an image is called `corral.internal/NAME:ID-ARCHITECTURE`, with the first digits of its id.  So its name says that
+it is never pulled and where it can run, and a new build has a new name.  The state knows nothing else of it: each host
+says what its Docker has.
 """
 
 import re
@@ -23,6 +24,7 @@ MAX_KNOWN_LAYERS = 1000
 """Maximum number of layers that a host lists as present when it asks for an image."""
 MAX_NAME = 200
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
+_ARCHITECTURE = re.compile(r":[0-9a-f]{12}-([a-z0-9]{1,16})\Z")
 
 
 class BuildOptions(
@@ -68,11 +70,13 @@ class LocalImage(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     size_bytes: int = 0
     origin: Origin = Origin()
+    architecture: str = ""
+    """As Docker names it; empty for a COPY, and for an image that Corral 0.5 or earlier has named."""
 
     @property
     def reference(self) -> str:
         """The image reference that launch configs use."""
-        return local_reference(self.name, self.id)
+        return local_reference(self.name, self.id, self.architecture)
 
 
 class HostImages(msgspec.Struct, frozen=True):
@@ -97,6 +101,11 @@ def is_image_name(name: str) -> bool:
     return len(name) <= MAX_NAME and NAME.fullmatch(name) is not None
 
 
-def local_reference(name: str, image_id: str = UNBUILT) -> str:
+def local_reference(name: str, image_id: str = UNBUILT, architecture: str = "") -> str:
     """Return the image reference for a local image with this name and id."""
-    return f"{PREFIX}{name}:{image_id.removeprefix('sha256:')[:12]}"
+    return f"{PREFIX}{name}:{image_id.removeprefix('sha256:')[:12]}{architecture and '-'}{architecture}"
+
+
+def architecture_of(image: str) -> str:
+    """Return the CPU architecture of a local image; empty for other images, and if its reference does not tell."""
+    return found[1] if is_local(image) and (found := _ARCHITECTURE.search(image)) else ""

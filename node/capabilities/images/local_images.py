@@ -344,9 +344,11 @@ class LocalImages:
                     request.build, open_logins(self.replica.state, host, self.seal_private), read, send_output
                 )
             nursery.cancel_scope.cancel()
-        await self._store_image(
-            image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id, request.maker))
-        )
+        own, origin = await self.store.find(), Origin(self.now_ms(), host.id, request.maker)
+        # An unchanged image keeps a reference without an architecture, or its services would be upgraded.
+        same = (each.architecture for each in own.images if (each.name, each.id) == (request.name, image_id))
+        image = LocalImage(name=request.name, id=image_id, origin=origin, architecture=next(same, own.architecture))
+        await self._store_image(image)
         await stream.send(ExecOutput(BOTH, image.reference.encode()))
 
     def _host(self) -> Host:

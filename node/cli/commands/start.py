@@ -267,6 +267,7 @@ def facts_of(version: EngineVersion, mtu: int) -> HostFacts:
         docker_api=version.api,
         kernel=version.kernel,
         os=version.os,
+        architecture=version.architecture,
         cpus=version.cpus,
         memory_bytes=version.memory_bytes,
         node_version=VERSION,

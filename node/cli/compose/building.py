@@ -14,6 +14,7 @@ from typing import IO, Literal
 
 import msgspec
 
+from node.cli.compose.architectures import pick_architecture
 from node.cli.compose.deployment import Deployment, choose_services
 from node.cli.compose.stack import images_of
 from node.cli.errors import CliError
@@ -22,7 +23,7 @@ from node.cli.output import clean
 from node.compose.plan import needed_by
 from node.compose.project import ComposeBuild, with_launches
 from node.model import LaunchConfig
-from node.model.local_images import PREFIX, local_reference
+from node.model.local_images import PREFIX, architecture_of, local_reference
 from node.state.rules.privileges import host_privileges
 from node.state.units import launches_of
 lazy from node.engine.build_context import DOCKERFILE, digest_context, pack_context
@@ -76,6 +77,9 @@ def resolve_built_images(
             known = in_use  # The hosts that have it are unreachable, and the others' builds may be older.
         # Until a privileged stack uses a name, any member can push an image under it.
         is_missing = not known or (is_privileged and not in_use)
+        architecture = pick_architecture(project, deployment.stack, inventory, image, in_use or known)
+        if architecture and architecture_of(known or "") not in ("", architecture):
+            is_missing, in_use = True, None
         if image in wanted and policy != "nothing" and (policy == "all" or build.is_always or is_missing):
             options = msgspec.structs.replace(build.options, **dict.fromkeys(flags, True))
             digest = "" if deployment.input_digests is None else _digest_inputs(build)
@@ -83,7 +87,7 @@ def resolve_built_images(
                 deployment.report.info(f"Keeping {in_use}, whose build context has not changed")
                 known = in_use
             else:
-                known = built[build.name] = _build(deployment, inventory, replace(build, options=options))
+                known = built[build.name] = _build(deployment, inventory, replace(build, options=options), architecture)
                 digests[known] = digest
         references[image] = known or local_reference(build.name)
     deployment.project = with_launches(project, lambda config, launch: _with_image(launch, references))
@@ -112,9 +116,9 @@ def _find_ignore_file(build: ComposeBuild) -> Path:
     return own_rules if own_rules.is_file() else Path(build.folder, ".dockerignore")
 
 
-def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuild) -> str:
+def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuild, architecture: str | None) -> str:
     body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
-    folder, host_id = Path(build.folder), inventory.pick_host(build.name)
+    folder, host_id = Path(build.folder), inventory.pick_host(build.name, architecture)
 
     def pack(out: IO[bytes]) -> None:
         if build.folder:

@@ -94,7 +94,7 @@ def adapt_to_cluster(
     volumes = [row for row in session.list("volume", removed_null="") if row["name"]]
     around = MountContext(
         kind_of=kind_of,
-        pack=Packer(session, report, project.name, uploads, is_from_git).pack,
+        pack=Packer(session, report, project.name, uploads, is_from_git, host).pack,
         has_value=lambda name, value: name in stack.secrets and stack.has_value(name, value),
         running=stack.configs(),
         on_hosts={row["name"] for row in volumes},

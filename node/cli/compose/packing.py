@@ -53,6 +53,8 @@ class Packer:
     uploads: bool
     is_from_git: bool = False
     """Whether the project is a commit that the cluster has fetched, so that git tracks all its files."""
+    host: str = ""
+    """The lower-case name of the host on which the stack is kept, if any."""
 
     def pack(
         self, path: str, mount_points: Mapping[str, PathKind], is_deployed: Callable[[bytes], bool] | None
@@ -90,7 +92,9 @@ class Packer:
         for chunk in layer:
             digest.update(chunk)
             size += len(chunk)
-        host_id = self._inventory.pick_host(name)
+        kinds = self._inventory.architectures.items()
+        pinned = next((kind for key, kind in kinds if self._inventory.host_name(key).lower() == self.host), None)
+        host_id = self._inventory.pick_host(name, pinned)
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest.hexdigest()}"]}
         platform = {"architecture": self._inventory.architectures[host_id], "os": "linux"}
         config = json.dumps({**platform, "config": {}, "rootfs": rootfs}).encode()
@@ -104,9 +108,11 @@ class Packer:
                 out.write(tar_header(path, len(content)) + content + bytes(-len(content) % tarfile.BLOCKSIZE))
             out.write(bytes(2 * tarfile.BLOCKSIZE))
 
-        reference = local_reference(name, image_id)
-        if not self.uploads or any(each["image"] == reference for each in self._inventory.images):
-            return reference
+        same = (each for each in self._inventory.images if (each["name"], each["id"]) == (name, f"sha256:{image_id}"))
+        if known := next(same, None):
+            return str(known["image"])
+        if not self.uploads:
+            return local_reference(name, image_id, platform["architecture"])
         self.report.info(f"Uploading {layer.root}")
         return add_image(self.session, host_id, "loadimage", {"name": name}, write)
 

@@ -5,12 +5,14 @@ import json
 import os
 import tarfile
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from node.cli.errors import CliError
-from node.cli.local_images import add_image
+from node.cli.local_images import ImageInventory, add_image
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.compose.document import ComposeError
@@ -170,3 +172,24 @@ def test_up_never_runs_what_the_key_of_another_stack_has_made(typed, served, act
     assert images(served)["web"] != planted
     assert typed("compose", "-p", "other", "up", "-d").code == 0
     assert images(served)["web"] == own
+
+
+@pytest.mark.parametrize(
+    ("settings", "words", "host"),
+    [("user: a", [], "h2"), ("user: a", ["--on", "h1"], "h1"), ("platform: linux/arm64", [], "h1")],
+)
+def test_build_goes_to_an_architecture_that_the_service_may_use(
+    typed: Typed, monkeypatch: pytest.MonkeyPatch, settings: str, words: list[str], host: str
+) -> None:
+    ask, kinds = ImageInventory.ask, {"1h1": "arm64", "1h2": "amd64", "1h3": "amd64"}
+    monkeypatch.setattr(ImageInventory, "ask", lambda session: replace(ask(session), architectures=kinds))
+    Path("compose.yaml").write_text(f"services: {{web: {{build: ., {settings}}}}}")
+    assert f"Building shop-web on {host}" in typed("compose", "up", "-d", *words).err
+
+
+def test_unchanged_image_keeps_a_reference_without_an_architecture(typed: Typed, served: Served) -> None:
+    kept = served.engine.local_images.kept
+    named = typed("compose", "build", "--json").json["shop-web"]
+    old = msgspec.structs.replace(kept.pop(named), architecture="")
+    kept[old.reference] = old
+    assert (typed("compose", "build", "--json").json["shop-web"], named) == (old.reference, f"{old.reference}-amd64")

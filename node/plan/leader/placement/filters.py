@@ -14,6 +14,7 @@ from functools import cached_property
 from typing import ClassVar
 
 from node.model import Host, LaunchConfig, PortBinding
+from node.model.local_images import architecture_of
 from node.plan.engine_health import is_engine_responsive
 from node.state import Allocations
 from node.state.resources.addresses import Subnet, container_subnet
@@ -239,6 +240,23 @@ def _gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
 
 
 @dataclass(frozen=True)
+class RunsImage(Filter):
+    """The host has the CPU architecture of a local image, or has not reported its own yet."""
+
+    remedy = "build the image for such a host with `node compose up --build`, or use a registry"
+    architecture: str
+
+    def excludes(self, allocations: Allocations, host: Host) -> str | None:
+        own = host.facts.architecture
+        return None if own in ("", self.architecture) else f"with {own}, while the image is for {self.architecture}"
+
+
+def _image_filters(launches: Sequence[LaunchConfig]) -> list[RunsImage]:
+    images = (image for each in launches for image in (each.image, *each.content_images))
+    return [RunsImage(each) for each in dict.fromkeys(map(architecture_of, images)) if each]
+
+
+@dataclass(frozen=True)
 class HasAddress(Filter):
     """The host has the IP address `bind`, on which the container publishes a port."""
 
@@ -364,10 +382,10 @@ class FreeAddress(Filter):
 
 
 def host_filters(launches: Sequence[LaunchConfig]) -> list[Filter]:
-    """Return the filters for the hosts that a unit names, and for the GPUs that it needs."""
+    """Return the filters for the hosts that a unit names, and for the GPUs and the CPU architecture that it needs."""
     requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
     valid = dict.fromkeys(frozenset(each.valid_host_ids) for each in launches if each.valid_host_ids)
-    return [*map(RequestedHost, requested), *map(ValidHosts, valid), *_gpu_filters(launches)]
+    return [*map(RequestedHost, requested), *map(ValidHosts, valid), *_gpu_filters(launches), *_image_filters(launches)]
 
 
 def filters_of(

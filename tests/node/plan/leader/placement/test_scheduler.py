@@ -15,6 +15,7 @@ from node.commands import (
     UpdateEnvironment,
 )
 from node.model import Container, EngineProblem, HostFacts, LaunchConfig, PortBinding, Refused, State
+from node.model.local_images import local_reference
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.plan.leader.placement.scheduler import Unschedulable, place
 from node.state import Allocations, apply
@@ -251,3 +252,15 @@ def test_two_hundred_containers_with_most_ports_take_a_moment() -> None:
 
 def test_ports_are_ignored_for_containers_on_the_hosts_own_network() -> None:
     assert chosen(grown(1), config=launch(network_mode="host", ports=("8080:80",))).ports == ()
+
+
+def test_local_image_is_placed_only_on_hosts_of_its_architecture() -> None:
+    state = grown(2)
+    for number, kind in ((1, "arm64"), (2, "amd64")):
+        state = done(state, ReportHost(node=node_id(number), facts=HostFacts(architecture=kind)))
+
+    def built(kind: str) -> LaunchConfig:
+        return launch(image_uuid=f"docker:{local_reference('web', 'a' * 64, kind)}")
+
+    assert [chosen(state, config=built(kind)).host_id for kind in ("arm64", "amd64", "")] == [1, 2, 1]
+    assert "with arm64, while the image is for riscv64" in refused(state, config=built("riscv64"))
