@@ -134,7 +134,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "service.env_file": _honoured("path required format"),
     "service.depends_on": {
         **_honoured("condition required"),
-        **_ignored("restart", "a service keeps running while those that it needs restart"),
+        **_ignored("restart", "a service keeps running while those that it needs restart, so let it reconnect"),
     },
     "service.ports": {
         **_honoured("target published host_ip protocol"),

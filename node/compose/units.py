@@ -59,7 +59,7 @@ from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
 from node.state.traffic.balancers import balancer_launch, check_link_rules, check_listeners
 from node.state.traffic.traefik import is_traefik, read_labels
-from node.state.units import MAX_SIDEKICKS, check_unit, launches_of
+from node.state.units import MAX_SIDEKICKS, START_AFTER_LABEL, check_unit, launches_of
 
 CONDITIONS = {"service_started": "started", "service_healthy": "healthy", "service_completed_successfully": "completed"}
 """Maps each `depends_on` condition of the Compose specification to Corral's name for it."""
@@ -94,8 +94,11 @@ class UnitResolver:
         self._named |= {each.value.key: each for each in entries}
         self._declared = self._read_sidekicks(entries)
         self._uses = {each: self._read_uses(each) for each in entries}
+        self._start_order = {each: [self._uses[each][-1].name] if each.network_of else [] for each in entries}
+        """The names of the entries of its unit that must run before each entry starts."""
         self._units = [self._arrange(group) for group in self._groups(entries)]
-        self.primary = {each: unit[0] for unit in self._units for each in unit}
+        self._unit_of = {each: unit for unit in self._units for each in unit}
+        self.primary = {each: unit[0] for each, unit in self._unit_of.items()}
         """Maps each entry to the primary entry of its unit; a primary maps to itself."""
         for unit in self._units:
             self._share_own_volumes(unit)
@@ -239,13 +242,13 @@ class UnitResolver:
         sidekicks = [each for each in group if each is not primary]
         for each in sidekicks:
             if each not in self._declared:
-                each.value.warn(f"{each.name} becomes a sidekick of {primary.name}: they share volumes or a network")
                 each.aliases.add(each.value.key)
                 if each.name in lenders and "restart" not in each.raw:
                     each.labels.setdefault(START_ONCE, "true")  # A container that only holds data ends at once.
             for name, value in each.service.items():
                 if value != {"scale": 1, **primary.service}.get(name):
-                    each.places.get(name, each.value).warn(f"{name} of the sidekick {each.name} is ignored")
+                    message = f"{name} of {each.name} is ignored, as it is a sidekick of {primary.name}: set it there"
+                    each.places.get(name, each.value).warn(message)
         return [primary, *sidekicks]
 
     def _share_own_volumes(self, unit: Sequence[ServiceEntry]) -> None:
@@ -284,7 +287,10 @@ class UnitResolver:
 
     def _dependencies(self, entry: ServiceEntry) -> Iterator[tuple[str, str]]:
         for name, each in (values.pairs(entry.raw["depends_on"]) if "depends_on" in entry.raw else {}).items():
-            settings = read_keys(each, "service.depends_on")
+            # A container restarts with the provider of its network in any case.
+            is_provider = entry.network_of is not None and self._named.get(name) is self._uses[entry][-1]
+            given = {key: one for key, one in each.entries().items() if key != "restart"} if is_provider else None
+            settings = read_keys(each if given is None else replace(each, content=given), "service.depends_on")
             condition = (
                 CONDITIONS[values.one_of(*CONDITIONS)(settings["condition"])] if "condition" in settings else "started"
             )
@@ -305,7 +311,18 @@ class UnitResolver:
             elif other is entry:
                 raise each.error("a service cannot depend on itself")
             elif condition != "started" or other not in self._uses[entry]:
-                each.warn(f"{entry.name} does not wait for {other.name}: a service and its sidekicks start together")
+                self._start_after(entry, other, condition, each)
+
+    def _start_after(self, entry: ServiceEntry, other: ServiceEntry, condition: str, where: Value) -> None:
+        """Make `entry` wait for another entry of its unit, unless that closes a cycle."""
+        order = {each: self._start_order[each] for each in self._unit_of[entry]}
+        order[entry] = [*order[entry], other.name]
+        if cycle := _find_cycle(order):
+            where.warn(f"{entry.name} cannot wait for {other.name} ({_arrows(cycle)}): take it out of depends_on")
+            return
+        self._start_order[entry] = order[entry]
+        entries = (entry.labels.get(START_AFTER_LABEL), f"{other.name}:{condition}")
+        entry.labels[START_AFTER_LABEL] = ",".join(filter(None, entries))
 
 
 def _find_cycle(edges: Mapping[ServiceEntry, Iterable[str]]) -> list[ServiceEntry]:

@@ -19,6 +19,8 @@ from node.state.rules.published import wanted_ports
 MAX_SIDEKICKS = 10
 PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"
 """A reserved name by which API clients can refer to the primary container, instead of by the service's name."""
+START_AFTER_LABEL = "corral.start_after"
+"""A container's label that names those of its unit for which its start waits, as in `vpn:healthy,init:completed`."""
 
 
 def launches_of(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> tuple[LaunchConfig, ...]:
@@ -39,6 +41,14 @@ def unit_dependencies(launch: LaunchConfig) -> tuple[str, ...]:
     """Return the names of the containers whose volumes or network a launch config shares; they must exist first."""
     network = launch.network_launch_config
     return launch.data_volumes_from_launch_configs + (() if network is None else (network,))
+
+
+def start_conditions(launch: LaunchConfig) -> list[tuple[str, str]]:
+    """Return the names in the START_AFTER_LABEL, each with its condition; a name without one waits for `started`."""
+    entries = (
+        each.strip().partition(":") for each in launch.labels.get(START_AFTER_LABEL, "").split(",", MAX_SIDEKICKS)
+    )
+    return [(name, condition or "started") for name, _, condition in entries if name]
 
 
 def join_ports(launches: Sequence[LaunchConfig]) -> LaunchConfig:

@@ -13,6 +13,7 @@ from node.state.rules.engine import DNS_LABEL
 from node.state.rules.networks import NETWORKS_OF_LABEL
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, PULL_LABEL
 from node.state.rules.single_writer import VOLUMES_LABEL
+from node.state.units import START_AFTER_LABEL
 from scripts.doclib.tables import render_table
 
 PAGE = """# Labels
@@ -67,6 +68,8 @@ SECTIONS = {
     "containers": {
         f"{START_ONCE}=true": "The service is [a job](../guides/jobs.md).",
         f"{SIDEKICKS}=data,logs": "These services of the compose file are its sidekicks.",
+        f"{START_AFTER_LABEL}=vpn:healthy": "The container starts when this one of its service is `started`, `healthy`"
+        " or `completed`. `depends_on` between sidekicks sets it.",
         f"{HEALTHCHECK_LABEL}=none": "The image's `HEALTHCHECK` does not run.",
         f"{PULL_LABEL}=always": "The image comes from its registry, even if a host has a build of that name.",
         f"{HOSTNAME_OVERRIDE}=container_name": "The container's name is its hostname.",

@@ -3,6 +3,8 @@
 Sidekicks are sidecar containers. Docker refers to the providing containers by ids, which change when they are
 recreated. So each dependent container has a label with the ids that it was created for. A `Container` is a row of the
 replicated state, and an `EngineContainer` is what Docker lists for it.
+
+A container's start waits for the provider of its network, and for those that its label `corral.start_after` names.
 """
 
 from collections import defaultdict
@@ -12,8 +14,10 @@ import msgspec
 
 from node.model import Container
 from node.ports import USES_LABEL, ContainerSpec, EngineContainer
+from node.state.jobs import has_ended
 from node.state.rules.engine import uses_cluster_dns
-from node.state.units import resolve_sidekick_name, unit_dependencies
+from node.state.tables.health import health_now
+from node.state.units import START_AFTER_LABEL, resolve_sidekick_name, start_conditions, unit_dependencies
 
 
 class SharedNamespaces(msgspec.Struct, frozen=True):
@@ -27,6 +31,8 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
     """`owner` as Docker lists it; None if there is no owner or Docker does not have it."""
     is_complete: bool
     """Whether all providing containers exist in the engine."""
+    is_due: bool = True
+    """Whether the conditions of its label `corral.start_after` hold."""
 
     @property
     def uses(self) -> str:
@@ -35,8 +41,9 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
 
     @property
     def may_start(self) -> bool:
-        """Whether the container that provides the network, if any, is running."""
-        return self.owner is None or (self.network is not None and self.network.status == "running")
+        """Whether the container that provides the network, if any, is running, and no other is awaited."""
+        has_network = self.owner is None or (self.network is not None and self.network.status == "running")
+        return has_network and self.is_due
 
     def fits(self, there: EngineContainer) -> bool:
         """Whether the dependent container `there` was created for the current providers, and so need not be recreated.
@@ -60,11 +67,12 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
 def shared_namespaces_of(
     rows: Mapping[str, Container], known: Mapping[str, EngineContainer]
 ) -> dict[str, SharedNamespaces]:
-    """Return the providers of each container that uses another's volumes or network.
+    """Return the providers of each container that uses another's volumes or network, or starts after another.
 
     `rows` has the host's containers in the state, and `known` those in Docker. All three maps are keyed by uuid.
     """
-    users = [row for row in rows.values() if row.removed is None and unit_dependencies(row.launch)]
+    present = (row for row in rows.values() if row.removed is None)
+    users = [row for row in present if unit_dependencies(row.launch) or START_AFTER_LABEL in row.launch.labels]
     if not users:
         return {}
     units: dict[str, dict[str, Container]] = defaultdict(dict)
@@ -78,6 +86,7 @@ def _shared_by(row: Container, unit: Mapping[str, Container], known: Mapping[str
     others = {name: unit.get(resolve_sidekick_name(name, unit)) for name in unit_dependencies(row.launch)}
     there = {name: known[each.uuid] for name, each in others.items() if each is not None and each.uuid in known}
     network = row.launch.network_launch_config or ""
+    awaited = ((unit.get(resolve_sidekick_name(name, unit)), goal) for name, goal in start_conditions(row.launch))
     return SharedNamespaces(
         volumes_from=tuple(
             there[name].external_id for name in row.launch.data_volumes_from_launch_configs if name in there
@@ -85,7 +94,23 @@ def _shared_by(row: Container, unit: Mapping[str, Container], known: Mapping[str
         owner=others.get(network),
         network=there.get(network),
         is_complete=len(there) == len(others),
+        is_due=all(
+            _has_reached(each, known.get(each.uuid), goal) for each, goal in awaited if each and each is not row
+        ),
     )
+
+
+def _has_reached(row: Container, there: EngineContainer | None, condition: str) -> bool:
+    """Whether a container meets a condition of `depends_on`. Nothing waits for one that was stopped on purpose."""
+    if row.desired != "running":
+        return True
+    if there is None or there.status != "running":
+        return has_ended(row) and (condition == "started" or (condition == "completed" and row.seen.exit_code == 0))
+    if condition != "healthy":
+        return condition != "completed"
+    # The check of a domain's port does not count: the container that waits may be the one to listen there.
+    is_confirmed = there.started == row.seen.started and health_now(row).state == "healthy"
+    return there.health in ("", "healthy") and (row.launch.health_check is None or is_confirmed)
 
 
 def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> ContainerSpec:

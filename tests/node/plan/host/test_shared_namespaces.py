@@ -5,11 +5,14 @@ from random import Random
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from node.commands import UpgradeService
-from node.model import Container, Sidekick, State
+from node.model import Container, ContainerStatus, Sidekick, State
 from node.plan.host.agent_steps import Create, Remove, Restart, Start, Stop
 from node.ports import USES_LABEL, EngineContainer
+from node.state.jobs import START_ONCE
+from node.state.units import START_AFTER_LABEL
 from tests.fakes.states import carried_out, done, launch
 from tests.node.plan.host.test_agent import NOW, kinds, make, only, planned, planned_steps
 from tests.node.plan.leader.services.test_lifecycle import shop
@@ -122,3 +125,23 @@ def test_upgraded_sidekick_keeps_its_data_unless_it_brings_another_image(image: 
     made = created(state, *map(make, rows.values()))
     assert made["r-shop_web_data_1"].spec.replaces == (make(rows["data"]).external_id if keeps else None)
     assert made["r-shop_web_1"].spec.replaces == make(rows["web"]).external_id
+
+
+@pytest.mark.parametrize(
+    ("health", "starts"), [("starting", False), ("unhealthy", False), ("healthy", True), ("", True)]
+)
+def test_sidekick_starts_when_the_provider_that_it_waits_for_is_healthy(health: str, starts: bool) -> None:
+    app = launch(network_mode="container", network_launch_config="web", labels={START_AFTER_LABEL: "web:healthy"})
+    state, rows = unit(sidekicks=(Sidekick(name="app", launch=app),))
+    assert created(state, make(rows["web"], health=health))["r-shop_web_app_1"].starts == starts
+
+
+def test_primary_starts_when_the_sidekick_that_it_waits_for_has_completed() -> None:
+    init = Sidekick(name="init", launch=launch(labels={START_ONCE: "true"}))
+    state, rows = unit(launch=launch(labels={START_AFTER_LABEL: "init:completed"}), sidekicks=(init,))
+    assert not created(state, make(rows["init"]))["r-shop_web_1"].starts
+    for code in (1, 0):
+        seen = ContainerStatus(status="exited", exit_code=code, starts=1)
+        ended = replace(state, containers=state.containers | {rows["init"].id: replace(rows["init"], seen=seen)})
+        there = make(rows["init"], status="exited", exit_code=code)
+        assert created(ended, there)["r-shop_web_1"].starts == (code == 0)
