@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from node.compose.variables import VariableError, VariableSyntaxError, expand, parse_env_file
+from node.compose.variables import VariableError, VariableSyntaxError, expand, layered, parse_env_file
 from node.state.rules.secret_references import PLACES, references_in
 
 MAX_FILE_BYTES = 4 << 20
@@ -230,16 +230,27 @@ class Value:
         self.spend(1 + len(content) // CHARACTERS_PER_VALUE)
         return content
 
-    def read_variables(self, *, is_required: bool = True, is_raw: bool = False) -> dict[str, str]:
+    def read_variables(
+        self,
+        *,
+        is_required: bool = True,
+        is_raw: bool = False,
+        own: Mapping[str, str] | None = None,
+        earlier: Mapping[str, str] | None = None,
+    ) -> dict[str, str]:
         """Read the env file at this scalar's path, as `read` does, and return its variables.
 
-        With `is_raw`, quotes and dollar signs in the file have no special meaning.
+        With `is_raw`, quotes and dollar signs in the file have no special meaning. Its values may also use a service's
+        `own` environment, and the variables of its `earlier` files.
         """
-        text = decode(self.read(is_required=is_required), self.text())
+        text = decode_env_file(self.read(is_required=is_required), self.text())
         try:
-            found = parse_env_file(text, self.source.variables, self._missing, is_raw=is_raw)
+            outer = layered(self.source.variables, own or {})
+            found = parse_env_file(text, outer, self._missing, is_raw=is_raw, earlier=earlier)
         except VariableError as error:
             raise ComposeError(self.text(), error.line, 1, str(error)) from None
+        for name in (name for name, value in found.items() if "\ufffd" in value):
+            self.warn(f"the value of {name[:80]} is not UTF-8, and loses characters: save {self.text()} as UTF-8")
         self.source.reading.references.update(() if is_raw else references_in(text.replace("$$", "_")))
         self.spend(sum(1 + len(each) // CHARACTERS_PER_VALUE for each in found.values()))
         return found
@@ -253,6 +264,15 @@ def decode(content: bytes, name: str) -> str:
         return content.decode().removeprefix("\ufeff")
     except UnicodeDecodeError as error:
         raise error_at_byte(name, content, error.start, "expected UTF-8 text") from None
+
+
+def decode_env_file(content: bytes, name: str) -> str:
+    """Return the text of an env file, in which Docker Compose tolerates other encodings. Raises ComposeError."""
+    if (offset := content.find(b"\0")) >= 0:
+        raise error_at_byte(
+            name, content, offset, "the invisible character U+0000, as in UTF-16: save the file as UTF-8"
+        )
+    return content.decode("utf-8-sig", "replace")
 
 
 def error_at_byte(name: str, content: bytes, offset: int, message: str) -> ComposeError:

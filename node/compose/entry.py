@@ -376,14 +376,6 @@ def _read_selectors(entry: ServiceEntry) -> None:
 
 def _read_environment(entry: ServiceEntry) -> None:
     found: dict[str, str] = {}
-    for each in entry.items("env_file"):
-        settings = read_keys(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
-        with each.optional():
-            found |= required(each, settings, "path").read_variables(
-                is_required="required" not in settings or values.boolean(settings["required"]),
-                is_raw=each.source.is_legacy
-                or ("format" in settings and bool(values.one_of("raw")(settings["format"]))),
-            )
     for name, each in (values.pairs(entry.raw["environment"]) if "environment" in entry.raw else {}).items():
         if each.content is not None:
             with each.optional():
@@ -393,7 +385,18 @@ def _read_environment(entry: ServiceEntry) -> None:
         elif name in each.source.variables:
             found[name] = each.holding(each.source.variables[name]).text()
             each.spend(len(found[name]) // CHARACTERS_PER_VALUE)
-    entry.launch["environment"] = found
+    from_files: dict[str, str] = {}
+    for each in entry.items("env_file"):
+        settings = read_keys(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
+        with each.optional():
+            from_files |= required(each, settings, "path").read_variables(
+                is_required="required" not in settings or values.boolean(settings["required"]),
+                is_raw=each.source.is_legacy
+                or ("format" in settings and bool(values.one_of("raw")(settings["format"]))),
+                own=found,
+                earlier=from_files,
+            )
+    entry.launch["environment"] = from_files | found
 
 
 def _warn_of_templates(entry: ServiceEntry) -> None:

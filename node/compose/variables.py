@@ -4,6 +4,7 @@ Rules: "Interpolation" and "Env_file format" of the Compose specification.
 """
 
 import re
+import unicodedata
 from collections import ChainMap
 from collections.abc import Callable, Mapping
 from typing import cast
@@ -18,10 +19,14 @@ MAX_EXPANDED = 1 << 20
 _MARK = re.compile(r"\$(?:\$|\{|[A-Za-z_][A-Za-z0-9_]*+)")
 _BRACED = re.compile(r"([A-Za-z_][A-Za-z0-9_]*+)(\}|:?[-+?])")
 _BRACE = re.compile(r"[{}]")
-_ASSIGNMENT = re.compile(r"[ \t]*+(?:export[ \t]++)?([^\s=:#]++)[ \t]*+(?:([=:])|(?=#|\n|\Z))")
-_QUOTED = re.compile(r"""[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'((?:\\'|[^'])*+)')""", re.DOTALL)
-_ESCAPE = re.compile(r"\\(.)")
-_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$"}
+_SPACE = " \t\v\f\r\x85\xa0"
+"""What Docker Compose skips around names and values."""
+_BETWEEN = re.compile(r"(?:\s|#[^\n]*+)*+")
+_ASSIGNMENT = re.compile(rf"(?:export[{_SPACE}]++(?![=:]))?([^\s=:#]*+)[{_SPACE}]*+(?:([=:])|(?=#|\n))")
+_RAW_ASSIGNMENT = re.compile(r"([^\s=]++)(=)")
+_QUOTED = re.compile(rf"""[{_SPACE}]*+(?:"((?:[^"\\]|\\.)*+)"|'((?:[^'\\]|\\.)*+)')""", re.DOTALL)
+_ESCAPE = re.compile(r"\\(0[0-3][0-7]{2}|.)")
+_ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
 
 MissingCallback = Callable[[str], None]
 """Called with the name of each variable that has neither a value nor a default."""
@@ -104,54 +109,68 @@ def layered(*maps: Mapping[str, str]) -> Mapping[str, str]:
 
 
 def parse_env_file(
-    text: str, outer: Mapping[str, str], missing: MissingCallback, *, is_raw: bool = False
+    text: str,
+    outer: Mapping[str, str],
+    missing: MissingCallback,
+    *,
+    is_raw: bool = False,
+    earlier: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
     """Return the variables of an env file.  Raises VariableError, whose text never quotes a value.
 
-    Values may use variables from earlier lines and from `outer`, which takes precedence. A name without `=` takes its
-    value from `outer`, and is ignored if it has none there. With `is_raw`, quotes and dollar signs have no meaning, as
-    for `docker run --env-file`.
+    Values may use variables from `outer`, from earlier lines, and from the `earlier` files, in this precedence. A name
+    without `=` takes its value from there, and is ignored if it has none. With `is_raw`, quotes and dollar signs have
+    no meaning, as for `docker run --env-file`.
     """
     found: dict[str, str] = {}
-    known = layered(outer, found)
-    text, at, size = text.replace("\r\n", "\n") + "\n", 0, 0
-    while at < len(text):
-        end = text.index("\n", at)
-        if text[at:end].strip()[:1] not in ("", "#"):
-            try:
-                name, value, end = _assignment(text, at, known, missing, is_raw=is_raw)
-                size += len(value or "")
-                if size > MAX_EXPANDED:
-                    raise VariableError(f"the values have more than {MAX_EXPANDED} characters")
-            except VariableError as error:
-                error.line = text.count("\n", 0, at) + 1
-                raise
-            if value is not None:
-                found[name] = value
-        at = end + 1
+    known = layered(outer, found, earlier or {})
+    text, at, size = text + "\n", 0, 0
+    while (gap := _BETWEEN.match(text, at)) and (at := gap.end()) < len(text):
+        try:
+            name, value, end = _assignment(text, at, known, missing, is_raw=is_raw)
+            size += len(value or "")
+            if size > MAX_EXPANDED:
+                raise VariableError(f"the values have more than {MAX_EXPANDED} characters")
+        except VariableError as error:
+            error.line = text.count("\n", 0, at) + 1
+            raise
+        if name and value is not None:
+            found[name] = value
+        at = end
     return found
 
 
 def _assignment(
     text: str, at: int, known: Mapping[str, str], missing: MissingCallback, *, is_raw: bool
 ) -> tuple[str, str | None, int]:
-    """Return the name, the value, and the end of the last line of the value."""
-    head, end = _ASSIGNMENT.match(text, at), text.index("\n", at)
+    """Return the name, the value, and the place behind the value. Another assignment may follow a closing quote."""
+    head = (is_raw and _RAW_ASSIGNMENT.match(text, at)) or _ASSIGNMENT.match(text, at)
+    _check_visible(head[1] if head else text[at : text.index("\n", at)].partition("=")[0])
+    if text[at - 1] in "'\"" and not (head and head[1].isidentifier()):
+        raise VariableError("expected the end of the line behind the closing quote")
     if head is None:
         raise VariableError("expected NAME=VALUE")
-    name, rest = head[1], text[head.end() : end]
+    name = head[1]
     if head[2] is None:
-        return name, known.get(name), end
-    if is_raw:
-        return name, rest, end
-    if not rest.lstrip().startswith(("'", '"')):
-        return name, expand(rest.partition(" #")[0].strip(), known, missing), end
-    quoted = _QUOTED.match(text, head.end())
-    if quoted is None:
-        raise VariableError("expected a closing quote")
-    end = text.index("\n", quoted.end())
-    if text[quoted.end() : end].strip()[:1] not in ("", "#"):
-        raise VariableError("expected the end of the line behind the closing quote")
+        return name, known.get(name), head.end()
+    if is_raw or not (quoted := _QUOTED.match(text, head.end())):
+        rest = text[head.end() : (end := text.index("\n", at))]
+        if is_raw:
+            return name, rest.removesuffix("\r"), end
+        if rest.lstrip(_SPACE).startswith(("'", '"')):
+            raise VariableError("expected a closing quote")
+        return name, expand(rest.partition(" #")[0].lstrip(_SPACE).rstrip(), known, missing), end
     if quoted[1] is None:
-        return name, quoted[2].replace("\\'", "'"), end
-    return name, expand(_ESCAPE.sub(lambda each: _ESCAPES.get(each[1], each[0]), quoted[1]), known, missing), end
+        return name, _ESCAPE.sub(lambda each: "'" if each[1] == "'" else each[0], quoted[2]), quoted.end()
+    return name, expand(_ESCAPE.sub(_unescape, quoted[1]), known, missing), quoted.end()
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    return chr(int(escape[1], 8)) if len(escape[1]) > 1 else _ESCAPES.get(escape[1], escape[0])
+
+
+def _check_visible(name: str) -> None:
+    """Raise VariableError if a name has a character that an editor does not show, such as a zero-width space."""
+    if not name.isprintable() and (hidden := next((c for c in name if not c.isprintable() and c not in _SPACE), "")):
+        title = "byte order mark" if hidden == "\ufeff" else unicodedata.name(hidden, "control character").lower()
+        raise VariableError(f"the invisible character U+{ord(hidden):04X} ({title}) is outside a value: delete it")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from node.cli.compose.report import Report
 from node.cli.errors import CliError
 from node.cli.output import clean
-from node.compose.document import MAX_FILE_BYTES, ComposeError, decode
+from node.compose.document import MAX_FILE_BYTES, ComposeError, decode_env_file
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
@@ -117,7 +117,7 @@ def choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], S
     for path in filter(os.path.isfile, env_files):
         with suppress(OSError, ComposeError, VariableError):
             variables |= parse_env_file(
-                decode(read_file(path), path), {**variables, **options.variables}, lambda name: None
+                decode_env_file(read_file(path), path), {**variables, **options.variables}, lambda name: None
             )
     variables |= options.variables
     named = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
