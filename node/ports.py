@@ -18,7 +18,7 @@ import msgspec
 from node.commands import AnyCommand
 from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
 from node.model.file_trees import FileNotice
-from node.model.local_images import BuildOptions, HostImages, LocalImage
+from node.model.local_images import BuildOptions, HostImages, LocalImage, Secrets
 from protocol.ids import Index, NodeId, Term
 
 USES_LABEL = "io.corral.uses"
@@ -564,7 +564,9 @@ class ImageStore(Protocol):
     async def clear_tainted_cache(self) -> None:
         """Clear the build cache if a confined build has used it, before this host may serve another environment."""
 
-    async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+    async def build(
+        self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes, secrets: Secrets
+    ) -> str:
         """Build an image, and return its id. The image has no name until `keep` is called.
 
         `read` supplies the build context as a tar archive, and `say` receives the output. `logins` is keyed by

@@ -121,14 +121,17 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "service.build": {
         **_honoured("context", "a folder, or the URL of a git repository"),
         **_honoured("dockerfile dockerfile_inline args target labels no_cache pull extra_hosts"),
+        **_honoured("secrets", "with a `file` or an `environment`; sent with each build, and never stored"),
         **_honoured("network", "`default`, `host` or `none`"),
         **_ignored("cache_from cache_to no_cache_filter", "the host that builds has its own cache"),
         **_ignored("tags", "the image is named after its stack and service"),
         **_ignored("platforms", "an image is built for one architecture: the service's `platform` chooses it"),
         **_ignored("shm_size ulimits isolation provenance sbom", "the defaults of the host's Docker apply"),
-        **_refused(
-            "secrets ssh additional_contexts entitlements privileged", f"hosts do not build with it: {_BY_HAND}"
-        ),
+        **_refused("ssh additional_contexts entitlements privileged", f"hosts do not build with it: {_BY_HAND}"),
+    },
+    "service.build.secrets": {
+        **_honoured("source target"),
+        **_ignored("uid gid mode", "set it on `RUN --mount=type=secret` in the Dockerfile"),
     },
     "service.extends": _honoured("service file"),
     "service.env_file": _honoured("path required format"),

@@ -155,6 +155,9 @@ class ComposeBuild:
     """The text of the Dockerfile, if the compose file has it."""
     is_always: bool = False
     """Whether every `up` rebuilds the image (`pull_policy: build`)."""
+    secrets: Mapping[str, Callable[[], bytes | None]] = field(default_factory=dict, repr=False, compare=False)
+    """The reader of each secret by its id: only a build needs the value. It returns None for a variable that is not
+    set, and raises ComposeError."""
 
 
 @dataclass(frozen=True, slots=True)

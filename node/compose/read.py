@@ -179,7 +179,7 @@ def _project(
     entries += copy_shared_sidekicks(entries) if reading.is_lenient else []
     mark_references(entries, mounts.secrets, reading)
     _check_addresses(entries)
-    builds = read_builds(name, entries)
+    builds = read_builds(name, entries, tree["secrets"])
     units = UnitResolver(name, entries, set(placeholders), services.keys() - active)
     names = {key: service_name(key) for key in services} | {
         each.value.key: units.primary[each].name for each in entries

@@ -10,7 +10,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -100,16 +100,18 @@ async def run_build(
     read: ReadBytes,
     write: WriteBytes,
     *,
+    secrets: Mapping[str, bytes],
     is_confined: bool,
 ) -> str:
     """Run `docker build` against the Docker daemon at `url`, and return the id of the image.
 
     `arguments` must include the option from `find_id_option`. `auths` has registry logins as in Docker's config.json.
     `read` supplies the build context, and `write` receives the output. Raises EngineError, and whatever `read` and
-    `write` raise. `is_confined` applies the source policy; ask `can_confine` first.
+    `write` raise. `is_confined` applies the source policy; ask `can_confine` first. The ids of `secrets` must match
+    BUILD_SECRET_ID.
     """
     try:
-        async with _docker_build(url, arguments, auths, is_confined=is_confined) as (process, folder):
+        async with _docker_build(url, arguments, auths, secrets=secrets, is_confined=is_confined) as (process, folder):
             try:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_feed, process, read)
@@ -130,9 +132,14 @@ async def run_build(
 
 @asynccontextmanager
 async def _docker_build(
-    url: str, arguments: list[str], auths: Mapping[str, object], *, is_confined: bool = False
+    url: str,
+    arguments: list[str],
+    auths: Mapping[str, object],
+    *,
+    secrets: Mapping[str, bytes] = frozendict(),
+    is_confined: bool = False,
 ) -> AsyncIterator[tuple[trio.Process, Path]]:
-    """Run the program until the block ends; the logins reach no disk."""
+    """Run the program until the block ends; logins and secrets reach no disk and no command line."""
     config = {"auths": auths, "cliPluginsExtraDirs": [os.path.expanduser("~/.docker/cli-plugins")]}
     with TemporaryDirectory(prefix="corral-build-", ignore_cleanup_errors=True) as folder:
         variables = {name: value for name, value in os.environ.items() if name.upper() in _INHERITED}
@@ -142,17 +149,27 @@ async def _docker_build(
         if is_confined:
             (policy := Path(folder, "policy.json")).write_text(json.dumps(_SOURCE_POLICY))
             variables["EXPERIMENTAL_BUILDKIT_SOURCE_POLICY"] = str(policy)
-        with os.fdopen(create_memfd("docker.config"), "w") as file:
-            print(json.dumps(config), file=file, flush=True)
-            Path(folder, "config.json").symlink_to(f"/proc/self/fd/{file.fileno()}")
+        with ExitStack() as files:
+            config_fd = _in_memory(files, json.dumps(config).encode())
+            Path(folder, "config.json").symlink_to(f"/proc/self/fd/{config_fd}")
+            secret_fds = {name: _in_memory(files, value) for name, value in secrets.items()}
+            options = (f"--secret=id={name},src=/proc/self/fd/{fd}" for name, fd in secret_fds.items())
             async with open_program(
-                ["docker", "build", *arguments],
+                ["docker", "build", *options, *arguments],
                 stderr=subprocess.STDOUT,
                 cwd=folder,
                 env=variables,
-                pass_fds=(file.fileno(),),
+                pass_fds=(config_fd, *secret_fds.values()),
             ) as process:
                 yield process, Path(folder)
+
+
+def _in_memory(files: ExitStack, content: bytes) -> int:
+    """Return the descriptor of a file in memory, which is closed with `files`."""
+    file = files.enter_context(os.fdopen(create_memfd("docker.build"), "wb"))
+    file.write(content)
+    file.flush()
+    return file.fileno()
 
 
 async def _feed(process: trio.Process, read: ReadBytes) -> None:

@@ -36,6 +36,7 @@ from node.model.local_images import (
     HostImages,
     LocalImage,
     Origin,
+    Secrets,
     architecture_of,
     is_local,
     local_reference,
@@ -93,7 +94,9 @@ class DockerImages:
     async def clear_tainted_cache(self) -> None:
         await self._cache.clear_if_tainted()
 
-    async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+    async def build(
+        self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes, secrets: Secrets
+    ) -> str:
         """Build an image and return its id. `read` supplies the build context, and `say` receives the output."""
         if options.is_confined and not await buildkit.can_confine(self._url):
             raise EngineError("failed", buildkit.CANNOT_CONFINE)
@@ -101,7 +104,13 @@ class DockerImages:
             options = options if may_use_cache else replace(options, no_cache=True)
             if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
                 engine_id = await buildkit.run_build(
-                    self._url, [id_option, *words], client_logins(logins), read, say, is_confined=options.is_confined
+                    self._url,
+                    [id_option, *words],
+                    client_logins(logins),
+                    read,
+                    say,
+                    secrets=secrets,
+                    is_confined=options.is_confined,
                 )
             elif options.needs_buildkit or options.is_confined:
                 raise EngineError("failed", NO_BUILDKIT)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.model.local_images import COPY, NO_BUILDKIT, BuildOptions, HostImages, LocalImage
+from node.model.local_images import COPY, NO_BUILDKIT, BuildOptions, HostImages, LocalImage, Secrets
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
 
 _BASE_LAYER = f"blobs/sha256/{'0' * 64}"
@@ -44,7 +44,9 @@ class MemoryImages:
     async def clear_tainted_cache(self) -> None:
         """Do nothing, since simulated builds have no cache."""
 
-    async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+    async def build(
+        self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes, secrets: Secrets
+    ) -> str:
         """Fake a build and return the image id.
 
         `read` supplies the context as a tar archive; `say` receives the output.

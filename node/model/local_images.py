@@ -6,6 +6,7 @@ says what its Docker has.
 """
 
 import re
+from collections.abc import Mapping
 
 import msgspec
 
@@ -23,8 +24,16 @@ NO_BUILDKIT = "the Dockerfile needs BuildKit, for which the host needs the progr
 MAX_KNOWN_LAYERS = 1000
 """Maximum number of layers that a host lists as present when it asks for an image."""
 MAX_NAME = 200
+MAX_BUILD_SECRETS = 64
+MAX_SECRETS_LINE = 2 * 1024 * 1024
+"""Most bytes of the line with a build's secrets, which are in base64."""
+BUILD_SECRET_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}")
+"""The id of a build's secret. With a comma, it could add options such as a path on the host to `--secret`."""
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
 _ARCHITECTURE = re.compile(r":[0-9a-f]{12}-([a-z0-9]{1,16})\Z")
+
+type Secrets = Mapping[str, bytes]
+"""The values of a build's secrets, by id."""
 
 
 class BuildOptions(
@@ -44,6 +53,11 @@ class BuildOptions(
     pull: bool = False
     needs_buildkit: bool = False
     """Whether to fail rather than use the classic builder."""
+    has_secrets: bool = False
+    """Whether the client sends a line of JSON before the context, with the base64 value of each secret by its id.
+
+    The values are not among these options, which travel in a URL.
+    """
     is_confined: bool = False
     """Whether the requester lacks host privileges. Only the API sets this.
 

@@ -116,7 +116,7 @@ class TestClassicBuilder(ImagesContract):
 
     async def test_dockerfile_that_needs_buildkit_is_refused(self, engine: StreamingEngine) -> None:
         with pytest.raises(EngineError, match="needs BuildKit"):
-            await engine.local_images.build(BuildOptions(needs_buildkit=True), {}, reader(b""), Written().write)
+            await engine.local_images.build(BuildOptions(needs_buildkit=True), {}, reader(b""), Written().write, {})
 
 
 class TestBuildKit(ImagesContract):
@@ -136,9 +136,18 @@ class TestBuildKit(ImagesContract):
         for text in ("one", "one", "two"):
             (tmp_path / "page").write_text(text)
             pack_context(tmp_path, steps, tmp_path / "none", out := io.BytesIO())
-            ids.append(await engine.local_images.build(options, {}, reader(out.getvalue()), said.write))
+            ids.append(await engine.local_images.build(options, {}, reader(out.getvalue()), said.write, {}))
         assert "-rwxr----x" in said.decode()
         assert ids[0] == ids[1] != ids[2]
+
+    async def test_secret_is_mounted_in_a_step_and_is_not_in_the_image(
+        self, engine: StreamingEngine, tmp_path: Path
+    ) -> None:
+        steps = b"FROM busybox\nRUN --mount=type=secret,id=a.b rev /run/secrets/a.b\nRUN test ! -s /run/secrets/a.b\n"
+        pack_context(tmp_path, steps, tmp_path / "none", out := io.BytesIO())
+        options, said = BuildOptions(dockerfile=DOCKERFILE), Written()
+        await engine.local_images.build(options, {}, reader(out.getvalue()), said.write, {"a.b": b"hunter2\n"})
+        assert ("2retnuh" in said.decode(), "hunter2" in said.decode()) == (True, False)
 
     async def test_build_ends_when_it_is_cancelled(self, engine: StreamingEngine) -> None:
         def is_running() -> bool:

@@ -56,6 +56,11 @@ LOCAL_IMAGES = (
             "args": define("map[string]", CREATE, is_private=True),
             "dockerfile": define("string", CREATE, description="the path of the Dockerfile in the build context"),
             "extraHosts": define("array[string]", CREATE),
+            "hasSecrets": define(
+                "boolean",
+                CREATE,
+                description="whether the upload begins with a line of JSON: the base64 value of each secret, by its id",
+            ),
             "labels": define("map[string]", CREATE),
             "name": _NAME,
             "needsBuildkit": define(

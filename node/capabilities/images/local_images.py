@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from node.capabilities.images.build_secrets import split_secrets
 from node.capabilities.images.builds import open_login
 from node.capabilities.images.plan import (
     find_image_users,
@@ -340,9 +341,9 @@ class LocalImages:
             if request.build is None:
                 image_id = await self.store.load(_untagged(read))
             else:
-                image_id = await self.store.build(
-                    request.build, open_logins(self.replica.state, host, self.seal_private), read, send_output
-                )
+                secrets, context = await split_secrets(read) if request.build.has_secrets else ({}, read)
+                logins = open_logins(self.replica.state, host, self.seal_private)
+                image_id = await self.store.build(request.build, logins, context, send_output, secrets)
             nursery.cancel_scope.cancel()
         own, origin = await self.store.find(), Origin(self.now_ms(), host.id, request.maker)
         # An unchanged image keeps a reference without an architecture, or its services would be upgraded.

@@ -16,10 +16,12 @@ import msgspec
 
 from node.cli.compose.architectures import pick_architecture
 from node.cli.compose.deployment import Deployment, choose_services
+from node.cli.compose.report import Report
 from node.cli.compose.stack import images_of
 from node.cli.errors import CliError
 from node.cli.local_images import ImageInventory, add_image
 from node.cli.output import clean
+from node.compose.document import ComposeError
 from node.compose.plan import needed_by
 from node.compose.project import ComposeBuild, with_launches
 from node.model import LaunchConfig
@@ -120,7 +122,12 @@ def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuil
     body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
     folder, host_id = Path(build.folder), inventory.pick_host(build.name, architecture)
 
+    secrets = _read_secrets(build, deployment.report)
+    body |= {"hasSecrets": True} if secrets else {}
+
     def pack(out: IO[bytes]) -> None:
+        if secrets:
+            out.write(msgspec.json.encode(secrets) + b"\n")
         if build.folder:
             pack_context(folder, dockerfile, _find_ignore_file(build), out)
 
@@ -143,6 +150,16 @@ def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuil
         raise
     deployment.report.info(f"Built {reference}")
     return reference
+
+
+def _read_secrets(build: ComposeBuild, report: Report) -> dict[str, bytes]:
+    try:
+        values = {name: read() for name, read in build.secrets.items()}
+    except ComposeError as error:
+        raise CliError(f"cannot build {build.name}", clean(str(error))) from None
+    for name in (name for name, value in values.items() if value is None):
+        report.warn(f"The secret {name} of {build.name} is empty: set its variable in the shell or in .env")
+    return {name: value or b"" for name, value in values.items()}
 
 
 def _read_dockerfile(build: ComposeBuild) -> bytes:
@@ -176,6 +193,7 @@ def _manual_build_hint(build: ComposeBuild, architecture: str) -> str:
     words += ["-f", str(Path(build.folder, options.dockerfile))] if options.dockerfile != "Dockerfile" else []
     words += ["--target", options.target] if options.target else []
     words += [word for name in options.args for word in ("--build-arg", f"{name}=…")]
+    words += [word for name in build.secrets for word in ("--secret", f"id={name},src=…")]
     line = clean(shlex.join([*words, build.folder or "URL"]))
     return f"`{line} && node image push {build.name}`, then `up --upgrade` without --build"
 

@@ -17,6 +17,7 @@ from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.compose.document import ComposeError
 from node.engine.build_context import DOCKERFILE, digest_context, pack_context
+from node.engine.memory_images import MemoryImages
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.compose.projects import read
@@ -193,3 +194,32 @@ def test_unchanged_image_keeps_a_reference_without_an_architecture(typed: Typed,
     old = msgspec.structs.replace(kept.pop(named), architecture="")
     kept[old.reference] = old
     assert (typed("compose", "build", "--json").json["shop-web"], named) == (old.reference, f"{old.reference}-amd64")
+
+
+SECRETS = """
+services: {web: {build: {secrets: [key, {source: token, target: npm}, unset]}}}
+secrets: {key: {file: ../key}, token: {environment: TOKEN}, unset: {environment: UNSET}}
+"""
+
+
+def test_secrets_reach_the_build_and_are_needed_only_for_it(
+    typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    given, build = list[object](), MemoryImages.build
+    monkeypatch.setattr(MemoryImages, "build", lambda *all_: given.append(all_[-1]) or build(*all_))
+    Path("compose.yaml").write_text(SECRETS)
+    Path(".env").write_text("TOKEN=hunter2")
+    assert "key: No such file" in typed("compose", "up", "-d").err
+    Path("../key").write_bytes(key := os.urandom(200_000))
+    said = typed("compose", "up", "-d").err
+    assert (given, "unset of shop-web is empty" in said) == ([{"key": key, "npm": b"hunter2", "unset": b""}], True)
+    assert (served.replica.state.secrets, "hunter2" in said) == ({}, False)
+    Path("../key").unlink()
+    assert typed("compose", "up", "-d").code == 0
+
+
+@pytest.mark.parametrize("line", [b'{"a,src=/b": ""}\n', b'{"a": "hunter2!"}\n', b"{}"])
+def test_host_refuses_invalid_secrets_without_quoting_them(served: Served, line: bytes) -> None:
+    with closing(ApiSession(Settings(socket=str(served.socket)), {})) as session, pytest.raises(CliError) as refused:
+        add_image(session, "1h1", "buildimage", {"name": "a", "hasSecrets": True}, lambda out: out.writelines([line]))
+    assert ("a line of JSON" in (why := refused.value.why or ""), "hunter2" in why) == (True, False)

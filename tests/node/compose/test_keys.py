@@ -67,7 +67,8 @@ def result(files: dict[str, str]) -> Any:
         return str(error)
     warnings = [each.partition(" ")[2] for each in project.warnings]
     stack = project.name, project.is_isolated
-    return stack, project.services, project.secrets, project.relative_mounts, project.builds, warnings
+    builds = {image: (each, [*each.secrets]) for image, each in project.builds.items()}
+    return stack, project.services, project.secrets, project.relative_mounts, builds, warnings
 
 
 def changed(files: dict[str, str], name: str, tree: Any, node: Any, entries: list[Any]) -> Any:

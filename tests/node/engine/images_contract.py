@@ -42,7 +42,7 @@ class Written(bytearray):
 
 async def build(store: ImageStore, step: str, said: Written | None = None) -> str:
     context = packed({"Dockerfile": f"FROM busybox:latest\n{step}\n".encode()})
-    return await store.build(BuildOptions(), {}, reader(context), (Written() if said is None else said).write)
+    return await store.build(BuildOptions(), {}, reader(context), (Written() if said is None else said).write, {})
 
 
 class ImagesContract:
