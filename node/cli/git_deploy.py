@@ -9,19 +9,22 @@ import re
 import signal
 import sys
 from contextlib import redirect_stdout
+from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
 from node.capabilities.catalog.git import LISTED_BYTES, Git, GitError, limit_process, scratch_folder
-from node.capabilities.catalog.job import FetchJob, FetchLimits
+from node.capabilities.catalog.job import FetchJob
 from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
+from node.capabilities.git_deploys.submodules import parse_gitmodules, plan_submodule_fetch
 from node.model import GitCommit
 lazy from node.cli.compose.checkouts import deploy_checkout
 
 MAX_CHECKOUT_BYTES = 1 << 30
 MAX_DEPTH = 64
 """Most levels of folders in a commit. Python could not delete a checkout with a thousand."""
+MAX_SUBMODULES = 100
 MAX_LFS_POINTER_BYTES = 1024
 _LFS_POINTER = re.compile(rb"version https://git-lfs\.github\.com/spec/v1\n")
 """The first line of a pointer file, by the specification of Git LFS."""
@@ -45,26 +48,86 @@ def _printable(text: str) -> str:
     return "".join(filter(str.isprintable, text[:MAX_TEXT]))
 
 
-def extract(git: Git, commit_id: str, folder: Path, limits: FetchLimits) -> None:
-    """Write the files of a commit to `folder`, which must not exist, and close its parent to other users.
+@dataclass(slots=True)
+class Extractor:
+    """Writes the files of a commit and of its submodules, which together must keep the limits of one repository."""
 
-    Raises GitError if the files exceed the limits, or if some would be missing.
-    """
-    listed = git.run("ls-tree", "-r", "-t", "-l", "-z", commit_id, most_bytes=limits.files * LISTED_BYTES)
-    sizes = re.findall(rb"(?:^|\0)\d+ blob \w+ +(\d+)\t", listed)
-    if listed.count(b"\0") > limits.files or sum(map(int, sizes)) > MAX_CHECKOUT_BYTES:
-        raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
-    if max(map(int, sizes), default=0) > limits.download_bytes:
-        raise GitError(f"the commit has a file of more than {limits.download_bytes >> 20} MiB")
-    if submodule := re.search(rb"(?:^|\0)160000 commit [^\t\0]*\t([^\0]*)", listed):
-        raise GitError(f"{os.fsdecode(submodule[1])!a} is a submodule, which is not supported: commit its files")
-    if any(entry.count(b"/") > MAX_DEPTH for entry in listed.split(b"\0")):
-        raise GitError(f"the commit has more than {MAX_DEPTH} levels of folders")
-    git.make_folder(folder)
-    git.run(f"--work-tree={folder}", "read-tree", "--reset", "-u", commit_id)
-    _take_back(folder)
-    if pointer := _find_lfs_pointer(folder):
-        raise GitError(f"{pointer!a} is in Git LFS, which is not supported: commit the file itself")
+    source: FetchJob
+    scratch: Path
+    """A folder of this process, which git's user may enter until the checkout is complete."""
+    closed_networks: list[str]
+    """The cluster's networks, in which only the source's own server may be."""
+    _submodules: int = 0
+    _files: int = 0
+    _file_bytes: int = 0
+    _downloaded_bytes: int = 0
+
+    def extract(self, git: Git, commit_id: str) -> Path:
+        """Return the new checkout, and close `scratch` to other users.
+
+        Raises GitError if the files exceed the limits, or if some would be missing.
+        """
+        self.source = msgspec.structs.replace(self.source, host_key=git.read_host_key())
+        checkout = self._write(git, commit_id, self.source.url, self.scratch, MAX_DEPTH)
+        if pointer := _find_lfs_pointer(checkout):
+            raise GitError(f"{pointer!a} is in Git LFS, which is not supported: commit the file itself")
+        return checkout
+
+    def _write(self, git: Git, commit_id: str, url: str, parent: Path, levels: int) -> Path:
+        """Write a checkout with at most `levels` of folders into `parent`, and return it."""
+        links = re.findall(rb"(?:^|\0)160000 commit (\w+)[^\t\0]*\t([^\0]*)", self._list(git, commit_id, levels))
+        urls, checkouts = _read_gitmodules(git, commit_id) if links else {}, {}
+        for pinned, path in ((found.decode(), os.fsdecode(path)) for found, path in links):
+            try:
+                if (own_url := urls.get(path, "")) is not None:
+                    checkouts[path] = self._write_submodule(url, own_url, pinned, levels - path.count("/") - 1)
+            except GitError as error:
+                raise GitError(f"submodule {path!a}: {error}") from None
+        git.make_folder(folder := parent / "checkout")
+        git.run(f"--work-tree={folder}", "read-tree", "--reset", "-u", commit_id)
+        _take_back(folder)
+        for path, each in checkouts.items():
+            if (folder / path).resolve() != folder.resolve() / path:
+                raise GitError(f"submodule {path!a} is behind a link")
+            each.rename(folder / path)
+        return folder
+
+    def _write_submodule(self, parent_url: str, url: str, commit_id: str, levels: int) -> Path:
+        if not url:
+            raise GitError("it has no URL in .gitmodules: add one, or commit its files")
+        self._submodules += 1
+        if self._submodules > MAX_SUBMODULES:
+            raise GitError(f"the commit has more than {MAX_SUBMODULES} submodules")
+        job = plan_submodule_fetch(self.source, parent_url, url, self.closed_networks)
+        print(f"Fetching submodule {job.url} at {commit_id[:12]}", file=sys.stderr)
+        (parent := self.scratch / f"submodule-{self._submodules}").mkdir(0o711)
+        (parent / "git").mkdir(0o700)
+        (git := Git(job, parent / "git")).fetch_commit(commit_id)
+        return self._write(git, commit_id, job.url, parent, levels)
+
+    def _list(self, git: Git, commit_id: str, levels: int) -> bytes:
+        """Return the entries of a commit as `git ls-tree` prints them, and count them toward the limits."""
+        limits = self.source.limits
+        listed = git.run("ls-tree", "-r", "-t", "-l", "-z", commit_id, most_bytes=limits.files * LISTED_BYTES)
+        sizes = list(map(int, re.findall(rb"(?:^|\0)\d+ blob \w+ +(\d+)\t", listed)))
+        self._files += listed.count(b"\0")
+        self._file_bytes += sum(sizes)
+        self._downloaded_bytes += git.count_downloaded_bytes()
+        if self._files > limits.files or self._file_bytes > MAX_CHECKOUT_BYTES:
+            raise GitError(f"the commit has more than {limits.files} files or {MAX_CHECKOUT_BYTES >> 20} MiB")
+        if max(sizes, default=0) > limits.download_bytes:
+            raise GitError(f"the commit has a file of more than {limits.download_bytes >> 20} MiB")
+        if self._downloaded_bytes > limits.download_bytes:
+            raise GitError(f"the downloads have more than {limits.download_bytes >> 20} MiB together")
+        if any(entry.count(b"/") > levels for entry in listed.split(b"\0")):
+            raise GitError(f"the commit has more than {MAX_DEPTH} levels of folders")
+        return listed
+
+
+def _read_gitmodules(git: Git, commit_id: str) -> dict[str, str | None]:
+    if not git.run("ls-tree", commit_id, ".gitmodules"):
+        return {}
+    return parse_gitmodules(git.run("config", "--no-includes", f"--blob={commit_id}:.gitmodules", "--list", "-z"))
 
 
 def _find_lfs_pointer(checkout: Path) -> str | None:
@@ -106,14 +169,15 @@ def _run(job: FetchJob, scratch: Path) -> None:
     if not (line := sys.stdin.buffer.readline()):
         return
     print(f"Deploying commit {head.commit.id[:12]} by {head.commit.author}: {head.commit.subject}", file=sys.stderr)
+    deployment = msgspec.json.decode(line, type=DeployJob)
     try:
-        extract(git, head.commit.id, scratch / "checkout", job.limits)
+        checkout = Extractor(job, scratch, deployment.closed_networks).extract(git, head.commit.id)
     except (GitError, OSError, SystemExit) as error:
         result = DeployResult(error=str(error))
     else:
         signal.alarm(0)  # From here on, the daemon limits the time.
         with redirect_stdout(sys.stderr):
-            result = deploy_checkout(scratch / "checkout", msgspec.json.decode(line, type=DeployJob))
+            result = deploy_checkout(checkout, deployment)
     why = _printable(result.error)
     print(f"Commit {head.commit.id[:12]} {f'has failed: {why}' if why else 'is deployed'}", file=sys.stderr)
     _answer(msgspec.json.encode(msgspec.structs.replace(result, error=why)))

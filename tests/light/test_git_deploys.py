@@ -82,6 +82,32 @@ def test_push_bad_push_and_rollback(light: LightCluster, tmp_path: Path) -> None
     assert service(node, "web")["state"] == "active"
 
 
+def test_tag_with_a_submodule_is_followed_and_a_deleted_service_is_stopped(light: LightCluster, tmp_path: Path) -> None:
+    [node], repository = light.make(1), GitRepository(tmp_path / "git")
+    part = repository.commit({"compose.yaml": "services: {web: {image: nginx}}"})
+    repository.git("clone", "--quiet", "--bare", ".", "../part")
+
+    def publish(services: str) -> None:
+        modules = '[submodule "a"]\npath = lib/part\nurl = ../part\n'
+        repository.commit({"compose.yaml": f"include: [lib/part/compose.yaml]\n{services}", ".gitmodules": modules})
+        repository.git("update-index", "--add", "--cacheinfo", f"160000,{part},lib/part")
+        repository.git("commit", "-m", "submodule")
+        repository.git("tag", "--force", "--message=live", "live")
+        repository.commit({"compose.yaml": "not tagged"})
+
+    publish("services: {worker: {image: worker}}")
+    with repository.daemon() as url:
+        says(run(node, "stack", "create", "shop", "--git", url, "--branch", "live"), 0, "release 1 of shop")
+        do(node, "service", "create", "shop/manual", "nginx")
+        hook = do(node, "stack", "webhook", "create", "shop")
+        assert call_webhook(node, hook) == (200, "unchanged")
+        publish("")
+        answer = node.ask("POST", f"/v1-webhooks{hook.strip().partition('/v1-webhooks')[2]}?wait=true", timeout=120)
+    assert "stopped worker, which the files no longer have" in json.dumps(answer.body)
+    assert "Stopped worker" in do(node, "stack", "git", "log", "shop")
+    assert [service(node, name)["state"] for name in ("web", "worker", "manual")] == ["active", "inactive", "active"]
+
+
 @pytest.mark.tier(4)
 def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tmp_path: Path) -> None:
     def built(*words: str) -> list[str]:
@@ -111,7 +137,7 @@ def test_commit_whose_files_are_elsewhere_is_refused(light: LightCluster, tmp_pa
         says(run(node, "stack", "create", "shop", "--git", url), 1, "'site/logo.png' is in Git LFS")
         repository.git("update-index", "--add", "--cacheinfo", f"160000,{first},theme")
         repository.git("commit", "-m", "submodule")
-        says(run(node, "stack", "redeploy", "shop"), 1, "'theme' is a submodule")
+        says(run(node, "stack", "redeploy", "shop"), 1, "submodule 'theme': it has no URL")
 
 
 @pytest.fixture

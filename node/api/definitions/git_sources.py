@@ -142,7 +142,7 @@ GIT_SOURCE = Definition(
     plural="gitSources",
     fields={
         "accountId": define("reference[account]"),
-        "branch": _text("null for the repository's default branch"),
+        "branch": _text("a branch or tag; null for the repository's default branch"),
         "created": define("date"),
         "deployKey": define("string", NULLABLE, description="for an SSH URL, the public key that needs read access"),
         "domain": _text("`NAME[:PORT]`, under which the stack is published", max_length=MAX_TEXT),

@@ -57,10 +57,12 @@ _SSH_OPTIONS = (
     "LogLevel=ERROR",
 )  # fmt: skip
 """The options of ssh. Its files are in git's working directory."""
+_UNKNOWN_COMMIT = "the server does not have that commit: push it"
 _ADVICE = (
     (r"Permission denied \(", "give the deploy key read access to the repository"),
     (r"Host key verification", "the server has another host key: if that is right, use --forget-host-key"),
     (r"could not read Username|Authentication failed|error: 40[13]", "check the URL, the user name and the password"),
+    (r"not our ref", _UNKNOWN_COMMIT),
     (r"error: 30\d", "the server redirects: give the URL that it leads to, which may end with .git"),
     (r"not found|not exported|not valid: is this", "there is no repository: check the URL"),
     (r"resolve host|look up", "check the name of the server"),
@@ -79,7 +81,8 @@ class Git:
 
     def __init__(self, job: FetchJob, folder: Path) -> None:
         self._job, self._folder = job, folder
-        self._ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
+        self._ref = "HEAD"
+        """What `fetch_head` asks for: the ref that `find_head` has found."""
         for program, package in (("git", "git"), *([("ssh", "openssh-client")] if job.ssh_key else [])):
             if shutil.which(program) is None:
                 raise GitError(f"the leader has no {program}: `apt-get install {package}` on all hosts")
@@ -111,27 +114,51 @@ class Git:
         return " ".join((self._folder / "known_hosts").read_text().split()[1:3]) if self._job.ssh_key else ""
 
     def find_head(self) -> str:
-        """Ask the server for the id of the branch's head, and create a bare repository for it. Raises GitError."""
-        job = self._job
-        listed = self.run("ls-remote", "--", job.url, self._ref, timeout=job.limits.answer_timeout)
-        lines = listed.decode(errors="replace").splitlines()
-        latest = next((line.split()[0] for line in lines if line.endswith(f"\t{self._ref}")), None)
-        if latest is None:
-            raise GitError(
-                f"the repository has no {f'branch {job.branch}' if job.branch else 'default branch: name one'}"
-            )
-        object_format = "sha256" if len(latest) == 64 else "sha1"
+        """Ask the server for the commit of the branch, and create a bare repository for it. Raises GitError.
+
+        As for `git clone --branch`, a name that no branch has may be that of a tag.
+        """
+        job, tag = self._job, f"refs/tags/{self._job.branch}"
+        refs = (f"refs/heads/{job.branch}", f"{tag}^{{}}", tag) if job.branch else ("HEAD",)
+        listed = self.run("ls-remote", "--", job.url, *refs, timeout=job.limits.answer_timeout)
+        ids = {ref: found for found, ref in re.findall(r"(?m)^([0-9a-f]+)\t(.+)$", listed.decode(errors="replace"))}
+        if (ref := next(filter(ids.get, refs), None)) is None:
+            what = f"branch or tag {job.branch}" if job.branch else "default branch: name one"
+            raise GitError(f"the repository has no {what}")
+        self._ref = ref.removesuffix("^{}")
+        self._init(ids[ref])
+        return ids[ref]
+
+    def _init(self, commit_id: str) -> None:
+        object_format = "sha256" if len(commit_id) == 64 else "sha1"
         self.run("init", "--quiet", "--bare", "--template=", f"--object-format={object_format}")
-        return latest
+
+    def fetch_commit(self, commit_id: str) -> None:
+        """Download one commit by its id, in place of `find_head` and `fetch_head`. Raises GitError."""
+        self._init(commit_id)
+        try:
+            self._fetch("--depth=1", commit_id)
+        except GitError as error:
+            if "unadvertised object" not in str(error):
+                raise
+            # With the protocol's first version, as behind a plain sshd, only whole histories can be asked for.
+            self._fetch("--force", "refs/heads/*:refs/heads/*", "refs/tags/*:refs/tags/*")
+        (self._folder / "key").unlink(missing_ok=True)
+        if self.run("cat-file", "--batch-check=%(objecttype)", stdin=commit_id.encode()) != b"commit\n":
+            raise GitError(_UNKNOWN_COMMIT)
+
+    def _fetch(self, option: str, *refs: str) -> None:
+        self.run("fetch", "--quiet", option, "--no-tags", "--no-recurse-submodules", "--", self._job.url, *refs)
+
+    def count_downloaded_bytes(self) -> int:
+        return sum(each.lstat().st_size for each in (self._folder / "bare/objects/pack").glob("*.pack"))
 
     def fetch_head(self) -> str:
         """Download the branch's head, which may have moved since `find_head`, and return its id. Raises GitError.
 
         This is the last contact with the server: the deploy key is deleted afterwards.
         """
-        self.run(
-            "fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", self._job.url, self._ref
-        )
+        self._fetch("--depth=1", self._ref)
         (self._folder / "key").unlink(missing_ok=True)
         return self.run("rev-parse", "--verify", "FETCH_HEAD^{commit}").decode().strip()
 

@@ -28,7 +28,7 @@ class FetchJob(msgspec.Struct, frozen=True, kw_only=True):
     path: str = ""
     """For a catalog, the zip file to which its templates are written."""
     branch: str = ""
-    """Empty for the repository's default branch."""
+    """A branch or tag; empty for the repository's default branch."""
     login: str = ""
     """`user:password`; empty for anonymous access."""
     ssh_key: str = ""

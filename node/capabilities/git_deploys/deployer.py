@@ -24,7 +24,7 @@ from node.capabilities.git_deploys import plan
 from node.capabilities.git_deploys.job import DeployJob, DeployResult, FetchedHead
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import AdvanceGitDeployment, RedeployStack, ReportGitFetch
-from node.model import CLUSTER_WIDE, GitCommit, GitSource, Redeploy, RedeployStep, RefusedError, Stack
+from node.model import CLUSTER_WIDE, GitCommit, GitSource, Redeploy, RedeployStatus, RedeployStep, RefusedError, Stack
 from node.parts import Part
 from node.plan.internal_networks import admin_only_networks
 from node.ports import Replica, Unavailable
@@ -215,20 +215,21 @@ class GitDeployer:
             api_url=f"{self.api_url}/v1/projects/1a{source.scope}",
             api_key=deployment_key(self.lasting_key(), source, source.next_deployment_number),
             input_digests=source.input_digests,
+            closed_networks=admin_only_networks(self.replica.state),
         )
-        error = f"it was not done after {DEPLOY_TIMEOUT / 60:g} minutes"
+        result = DeployResult(error=f"it was not done after {DEPLOY_TIMEOUT / 60:g} minutes")
         with trio.move_on_after(DEPLOY_TIMEOUT):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._copy_log, process, step)
                 answer = await _ask(process, job)
-            error = f"the process has ended with the status {await process.wait()}"
+            result = DeployResult(error=f"the process has ended with the status {await process.wait()}")
             with suppress(msgspec.DecodeError):
                 result = msgspec.json.decode(answer, type=DeployResult)
-                error = result.error
                 if result.input_digests not in ({}, source.input_digests):
                     await self.replica.submit(msgspec.structs.replace(step, input_digests=result.input_digests))
         has_released = latest_number(self.replica.state.stacks[source.id]) != release
-        return plan.outcome_of_commit(commit.id, error, "upgraded" if has_released else "unchanged")
+        status: RedeployStatus = "upgraded" if has_released or result.stopped else "unchanged"
+        return plan.outcome_of_commit(commit.id, result.error, status, result.stopped)
 
     async def _copy_log(self, process: trio.Process, step: AdvanceGitDeployment) -> None:
         """Append the process's standard error to the open deployment's log, until it ends."""

@@ -30,6 +30,8 @@ class DeployJob(msgspec.Struct, frozen=True, kw_only=True):
     api_key: tuple[str, str]
     input_digests: dict[str, str] = {}
     """Those of the source."""
+    closed_networks: list[str] = []
+    """The cluster's networks, from which no submodule of another server is fetched."""
 
     def __repr__(self) -> str:
         return f"DeployJob({self.stack})"
@@ -42,3 +44,5 @@ class DeployResult(msgspec.Struct, frozen=True, kw_only=True):
     """Why it has failed; empty if the commit serves."""
     input_digests: dict[str, str] = {}
     """The digest of the build's inputs for each of the stack's images, by the image's reference."""
+    stopped: tuple[str, ...] = ()
+    """The services that were stopped because the files no longer have them."""

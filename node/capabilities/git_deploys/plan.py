@@ -4,12 +4,17 @@ A request by hand is *forced*: it deploys the head of the branch in any case. A 
 source deploy only a commit that was not tried last, so they neither undo a rollback nor repeat a failure.
 """
 
+from collections.abc import Sequence
+
+from node.lists import abbreviate
 from node.model import GitSource, Redeploy, RedeployStatus, RedeployStep, Stack, State
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.releases import services_of
 
 MAX_ATTEMPTS = 3
 """Most deployments that one redeploy begins; each change of leader interrupts one."""
+MAX_NAMED = 5
+"""Most services that an outcome names."""
 
 
 def outcome(status: RedeployStatus, message: str) -> RedeployStep:
@@ -38,9 +43,12 @@ def outcome_without_fetch(state: State, source: GitSource, redeploy: Redeploy) -
     return None
 
 
-def outcome_of_commit(commit_id: str, error: str, status: RedeployStatus = "upgraded") -> RedeployStep:
+def outcome_of_commit(
+    commit_id: str, error: str, status: RedeployStatus = "upgraded", stopped: Sequence[str] = ()
+) -> RedeployStep:
     """Return the result of a redeploy whose commit has failed with `error`, or else has the `status`."""
     name = f"commit {commit_id[:12]}"
+    name += f"; stopped {abbreviate(stopped, MAX_NAMED)}, which the files no longer have" if stopped else ""
     return outcome("failed", f"{name}: {error}") if error else outcome(status, name)
 
 

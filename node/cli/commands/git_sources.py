@@ -34,7 +34,7 @@ def source_options[F: Callable[..., Any]]() -> Callable[[F], F]:
     """Return a decorator that adds the options which describe a git source; `source_body` reads them."""
     return all_options([
         click.option("--git", metavar="URL", help="Repository to follow: https://… or git@HOST:PATH."),
-        click.option("--branch", metavar="NAME", help="Branch; default: that of the repository."),
+        click.option("--branch", metavar="NAME", help="Branch or tag; default: the default branch."),
         click.option("--path", metavar="FOLDER", help="Folder with the compose file or Dockerfile."),
         click.option("--domain", metavar="NAME[:PORT]", help="Domain of the stack; also the variable DOMAIN."),
         click.option("--var", "variables", multiple=True, metavar="NAME=VALUE", help="Variable for the compose files."),

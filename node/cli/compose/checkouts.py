@@ -19,14 +19,20 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+import click
+
 from node.capabilities.git_deploys.job import DeployJob, DeployResult
 from node.cli.commands.compose import up
+from node.cli.compose.deployment import Deployment
 from node.cli.compose.files import DEFAULT_FILES, FileOptions, choose_files, load_project, read_file
+from node.cli.compose.loading import load_with_stack
 from node.cli.compose.report import Report
 from node.cli.errors import CliError, NotConfirmed
-from node.cli.session import ApiSession
+from node.cli.options import connection_options
+from node.cli.session import ApiSession, pass_session
 from node.cli.settings import Settings
-from node.compose.project import Project, service_name
+from node.compose.plan import STOPPED
+from node.compose.project import HASH, Project, service_name
 from node.model.cron import system_zone_folders
 from node.state.traffic.domains import parse_domain
 
@@ -122,11 +128,31 @@ def deploy_checkout(checkout: Path, job: DeployJob) -> DeployResult:
         with _as_cli_errors(job), confined_to((checkout, generated, *_time_zone_folders())):
             options = replace(prepare_project(checkout, generated, job), input_digests=digests)
             up.main(["--detach", "--build", *connection], obj=options, standalone_mode=False)
+            stopped = _stop_orphans.main(connection, obj=options, standalone_mode=False)
     except CliError as error:
         error.show()
         # Everybody who sees the stack sees this. The cause may quote a build's output, and is only in the log.
         return DeployResult(error=error.message.replace(f"{checkout}/", ""), input_digests=digests)
-    return DeployResult(input_digests=digests)
+    return DeployResult(input_digests=digests, stopped=stopped)
+
+
+@click.command()
+@connection_options(env=False)
+@pass_session
+def _stop_orphans(session: ApiSession) -> tuple[str, ...]:
+    """Stop the services that came from compose files and are no longer in them, and return their names.
+
+    Nobody would read a mere warning, and a removal would leave anonymous volumes behind.
+    """
+    project, stack, report = load_with_stack(session, click.get_current_context().obj, ())
+    known = {name.lower() for name in project.names.values()}
+    orphans = (row for key, row in stack.services.items() if key not in known and HASH in (row.get("metadata") or {}))
+    names = [row["name"] for row in orphans if row["state"] not in STOPPED and "deactivate" in row["actions"]]
+    Deployment(project, stack, report).stop(names)
+    for name in names:
+        advice = f"its data stays, and `node service rm {stack.name}/{name}` removes the service"
+        report.warn(f"Stopped {name}, which the files no longer have: {advice}")
+    return tuple(names)
 
 
 @contextmanager

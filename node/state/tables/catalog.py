@@ -46,7 +46,7 @@ def check_remote(remote: GitRemote) -> None:
         expected = "expected https://HOST/PATH, http://… or git://…; a login goes into `username` and `password`"
         raise RefusedError("InvalidFormat", expected, "url")
     if len(remote.branch) > MAX_TEXT or not _BRANCH.fullmatch(remote.branch):
-        raise RefusedError("InvalidFormat", "expected the name of a branch, such as main", "branch")
+        raise RefusedError("InvalidFormat", "expected the name of a branch or tag, such as main", "branch")
     if len(remote.username) > MAX_TEXT or ":" in remote.username:
         raise RefusedError("InvalidFormat", f"a user name has up to {MAX_TEXT} characters, and no colon", "username")
     if remote.username and remote.url.startswith("git:"):

@@ -16,7 +16,7 @@ from node.capabilities.catalog.git import USER as GIT_USER, Git, GitError, scrat
 from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
 from node.capabilities.catalog.store import ArchiveStore
 from node.capabilities.git_deploys.ssh_keys import new_deploy_key
-from node.cli.git_deploy import extract, fetch_head
+from node.cli.git_deploy import Extractor, fetch_head
 from tests.fakes.catalogs import PASSWORD, USER, GitRepository, template_files
 
 pytestmark = pytest.mark.tier(2)
@@ -58,7 +58,7 @@ async def test_mistakes_are_told_in_plain_words(tmp_path: Path, repository: GitR
         for words, asked, fields in (
             ("the user name and the password", url, {"login": "ada:hunter2"}),
             ("there is no repository", f"{url}s", {"login": LOGIN}),
-            ("no branch mian", url, {"login": LOGIN, "branch": "mian"}),
+            ("no branch or tag mian", url, {"login": LOGIN, "branch": "mian"}),
             ("redirects", url.replace("shop", "moved"), {"login": LOGIN}),
             ("not reachable", "http://127.0.0.1:1/shop", {}),
             ("link-local", "http://169.254.169.254/shop", {}),
@@ -143,8 +143,8 @@ def test_checkout_has_modes_and_links_and_no_more_files_than_allowed(repository:
         commit = fetch_head(job, git := Git(job, Path(folder, "git")))
         assert commit is not None
         with pytest.raises(GitError, match="more than 5 files"):
-            extract(git, commit.id, checkout, FetchLimits(files=5))
-        extract(git, commit.id, checkout, job.limits)
+            Extractor(FetchJob(url=url, limits=FetchLimits(files=5)), Path(folder), []).extract(git, commit.id)
+        Extractor(job, Path(folder), []).extract(git, commit.id)
         assert sorted(each.name for each in checkout.iterdir()) == [".gitattributes", "link", "src", "templates"]
         assert (checkout / "link").is_symlink()
         assert (checkout / "src/id").read_text() == "$Id$"
@@ -159,7 +159,41 @@ def test_commit_with_very_deep_folders_is_not_checked_out(repository: GitReposit
         commit = fetch_head(job := FetchJob(url=url), git := Git(job, Path(folder)))
         assert commit is not None
         with pytest.raises(GitError, match="64 levels"):
-            extract(git, commit.id, Path(folder, "checkout"), job.limits)
+            Extractor(job, Path(folder), []).extract(git, commit.id)
+
+
+def add_submodule(repository: GitRepository, path: str, url: str, commit: str) -> str:
+    repository.commit({".gitmodules": f'[submodule "a"]\npath = {path}\nurl = {url}\n'})
+    repository.git("update-index", "--add", "--cacheinfo", f"160000,{commit},{path}")
+    repository.git("commit", "-m", "submodule")
+    return repository.git("rev-parse", "HEAD")
+
+
+def list_checkout(job: FetchJob) -> set[str]:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        Path(folder).chmod(0o711)
+        Path(folder, "git").mkdir()
+        commit = fetch_head(job, git := Git(job, Path(folder, "git")))
+        assert commit is not None
+        checkout = Extractor(job, Path(folder), []).extract(git, commit.id)
+        return {str(each.relative_to(checkout)) for each in checkout.rglob("*")}
+
+
+def test_nested_submodules_get_the_login_of_their_server_and_share_the_limits(repository: GitRepository) -> None:
+    inner = add_submodule(repository, "inner", "../shop", repository.git("rev-parse", "HEAD"))
+    add_submodule(repository, "lib/outer", "./", inner)
+    with repository.http() as url:
+        files = list_checkout(FetchJob(url=url, login=LOGIN))
+        assert {"src/main.go", "lib/outer/src/main.go", "lib/outer/inner/src/main.go"} <= files
+        with pytest.raises(GitError, match=r"submodule 'lib/outer': submodule 'inner': .* more than \d+ files"):
+            list_checkout(FetchJob(url=url, login=LOGIN, limits=FetchLimits(files=len(files) - 1)))
+
+
+def test_submodule_cannot_lead_an_administrators_source_to_another_port_of_the_host(repository: GitRepository) -> None:
+    with repository.daemon() as url, repository.http() as other:
+        add_submodule(repository, "lib", other, repository.git("rev-parse", "HEAD"))
+        with pytest.raises(GitError, match=r"submodule 'lib': .* the hosts' own"):
+            list_checkout(FetchJob(url=url))
 
 
 @pytest.mark.tier(4)
