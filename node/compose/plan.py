@@ -27,6 +27,7 @@ from node.state.rules.databases import is_known_server
 from node.state.rules.domains import route_of
 from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent
 from node.state.rules.networks import is_internal_only
+from node.state.rules.postgres_versions import POSTGRES_ADVICE, why_data_is_unreadable
 from node.state.rules.published import PortSpec, mapping_text
 from node.state.rules.single_writer import VOLUMES_LABEL, why_old_stops_first
 from node.state.service_kinds import runs_containers
@@ -63,6 +64,8 @@ class RunningService(NamedTuple):
     """Mount paths of the anonymous volumes in which its containers have data."""
     unwritten: Collection[str] = ()
     """The volumes and folders of its launch configs to which no container has written."""
+    earlier: Sequence[LaunchConfig] = ()
+    """The launch configs in its history; needed only if the major version of a PostgreSQL server changes."""
 
     def loses(self, new: ServiceConfig) -> list[str]:
         """List the data that an upgrade to `new` would leave behind."""
@@ -170,7 +173,7 @@ class PlanError(Exception):
 
     reason: Literal[
         "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens",
-        "no certificate", "port",
+        "no certificate", "port", "version",
     ]  # fmt: skip
     """What is wrong.
 
@@ -179,12 +182,13 @@ class PlanError(Exception):
     `removing` and `busy`: the service's state forbids the change. `immutable`: no upgrade can change a differing field.
     `data`: the upgrade would abandon data. `hyphens`: a new name contains `--`.
     `port`: the service would wait forever for a port that Corral or its built-in balancer has.
+    `version`: the new version of a database could not read its data.
     """
     name: str = ""
     why: str = ""
-    """Details for the reasons `immutable`, `data`, `hyphens` and `port`."""
+    """Details for the reasons `immutable`, `data`, `hyphens`, `port` and `version`."""
     advice: str = ""
-    """What to do about the reasons `hyphens` and `port`."""
+    """What to do about the reasons `hyphens`, `port` and `version`."""
 
 
 @dataclass(eq=False)
@@ -211,6 +215,7 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     named = set(options.services or names)
     for_needed = PlanOptions(options.command, start_stopped=options.start_stopped)
     services = [_plan_service(name, project, stack, options if name in named else for_needed) for name in names]
+    _check_database_versions(services, stack)
     if not options.is_atomic:
         _check_keeps_data(services, stack, project.aliases)
     order = {} if options.is_atomic else _order(project, upgrades=any("upgrade" in each.steps for each in services))
@@ -224,6 +229,17 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
         _check_reserved_ports(services, project, stack)
     _note_lifted_restrictions([*services, *removals], stack)
     return [*secrets, *services, *removals, *_plan_isolation(project, stack, options)]
+
+
+def _check_database_versions(plan: Sequence[PlanEntry], stack: RunningStack) -> None:
+    for each in plan:
+        if each.wanted and "upgrade" in each.steps and (running := stack.services.get(each.name.lower())):
+            old, new, anonymous = running.service.config, each.wanted.config, running.anonymous_volumes
+            why = why_data_is_unreadable(
+                old, new, anonymous=anonymous, unwritten=running.unwritten, earlier=running.earlier
+            )
+            if why:
+                raise PlanError("version", each.name, why, POSTGRES_ADVICE)
 
 
 def _check_keeps_data(plan: Sequence[PlanEntry], stack: RunningStack, aliases: Mapping[str, str]) -> None:

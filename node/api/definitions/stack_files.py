@@ -42,6 +42,7 @@ from node.compose.project import (
 from node.http.server.errors import ApiError
 from node.model import NO_OPTIONS, Container, Domain, Service, ServiceConfig, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
+from node.state.launch_history import earlier_launches
 from node.state.protection import ProtectionCache
 from node.state.resources.slot_volumes import anonymous_paths
 from node.state.resources.volume_aliases import aliases_in
@@ -201,7 +202,8 @@ def _running(state: State, rows: Sequence[Service]) -> dict[str, RunningService]
         actions, own = () if is_rollback_progressing(row) else STATE_TRAITS[row.state].moves, containers[row.id]
         unwritten = unwritten_sources(state, row, volumes_in_use(state, row, own))
         service = to_compose_service(state, row)
-        found[row.name.lower()] = RunningService(service, row.state, actions, anonymous_paths(own), unwritten)
+        earlier = [*earlier_launches(row)]
+        found[row.name.lower()] = RunningService(service, row.state, actions, anonymous_paths(own), unwritten, earlier)
     return found
 
 

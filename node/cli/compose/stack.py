@@ -37,6 +37,7 @@ from node.compose.project import ComposeService, Project, named_volumes, with_na
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
 from node.model.hosts import NAME_LABEL
 from node.state.resources.volumes import sources_of
+from node.state.rules.postgres_versions import find_major_changes
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import DomainSource
 from node.state.units import launches_of
@@ -46,7 +47,11 @@ Json = dict[str, Any]
 _LAUNCH_FIELDS = frozenset(each.encode_name for each in msgspec.structs.fields(LaunchConfig))
 _REFERENCES = {"requestedHostId": "1h", "registryCredentialId": "1c"}
 _ENDINGS = {"finishupgrade": "--confirm-upgrade", "rollback": "--rollback"}
-_IMPOSSIBLE = {"hyphens": "{} cannot be the name of a new service", "port": "service {} cannot publish its port"}
+_IMPOSSIBLE = {
+    "hyphens": "{} cannot be the name of a new service",
+    "port": "service {} cannot publish its port",
+    "version": "service {} cannot be upgraded",
+}
 _MISSING = {
     "no secret": ("the external secret {} is missing", "`node secret create {} FILE`"),
     "no certificate": ("Failed to find certificate {}", "`node certificate ls` lists them"),
@@ -125,7 +130,20 @@ class RemoteStack:
         certificates = self._certificates if has_certificates else ()
         domains = self._other_domains() if any(web_ports(each.config) for each in project.services.values()) else None
         hosts = self.hosts() if any(published_ports(each.config) for each in project.services.values()) else ()
-        return RunningStack(services, secrets, targets, certificates, is_isolated, domains, hosts)
+        running = RunningStack(services, secrets, targets, certificates, is_isolated, domains, hosts)
+        return self._with_database_history(running, project)
+
+    def _with_database_history(self, running: RunningStack, project: Project) -> RunningStack:
+        """Add what the plan needs to judge a new major version of PostgreSQL, if the project has one."""
+        changed = {}
+        for name, wanted in project.services.items():
+            each = running.services.get(name.lower())
+            if each and any(find_major_changes(each.service.config, wanted.config)):
+                path = self.session.path("service", self.require(name)["id"])
+                versions = self.session.client.list(f"{path}/launchversions")
+                bodies = (one for row in versions for one in (row["launchConfig"], *row["secondaryLaunchConfigs"]))
+                changed[name.lower()] = each._replace(earlier=list(map(_launch, bodies)))
+        return self.with_unwritten(replace(running, services={**running.services, **changed})) if changed else running
 
     def hosts(self) -> list[PlanHost]:
         """Fetch the hosts of the environment."""
@@ -195,7 +213,7 @@ class RemoteStack:
                 assert isinstance(error, DataLossError)
                 why, try_ = clean(f"the files no longer give it {error.why}"), _advice_on_loss(error)
                 return CliError(f"service {name} would start without its data", why, try_)
-            case "hyphens" | "port":
+            case "hyphens" | "port" | "version":
                 return CliError(_IMPOSSIBLE[error.reason].format(name), error.why, error.advice)
             case "immutable":
                 try_ = f"give it a new name in the file and run `upgrade {name} NEW`; or `rm {name}`, then `up`"

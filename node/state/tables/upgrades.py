@@ -49,7 +49,7 @@ from node.model.casing import lowercase
 from node.state.builds import is_current_version, needed_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
-from node.state.launch_history import version_numbered, with_launch
+from node.state.launch_history import earlier_launches, version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
 from node.state.resources.service_ports import keep_public_ports
 from node.state.resources.slot_volumes import anonymous_paths
@@ -60,6 +60,7 @@ from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import MAX_NAMED, abandoned_data, data_name, lacking_consent, unwritten_sources
+from node.state.rules.postgres_versions import POSTGRES_ADVICE, why_data_is_unreadable
 from node.state.rules.schedules import check_scheduled_job
 from node.state.rules.single_writer import check_successor, check_writers, may_overlap, why_old_stops_first
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
@@ -252,12 +253,18 @@ def _may_start_first(txn: Txn, before: Service, after: Service, unfinished: Upgr
 
 
 def _keep_data(txn: Txn, before: Service, after: Service, given_up: Collection[str]) -> None:
-    """Release the volumes that an upgrade leaves behind; refuse it unless `given_up` names all their data."""
+    """Release the volumes that an upgrade leaves behind; refuse it unless `given_up` names all their data.
+
+    An upgrade that would keep data which its new version cannot read is refused too.
+    """
     rows = txn.allocations.by_service.get(before.id, {}).values()
     held = (txn.table(Volume).get(each) for row in rows for each in row.volume_ids)
     own = [*txn.volumes.of_service(before.id), *filter(None, held)]
     anonymous = sorted({*anonymous_paths(rows), *(row.path for row in own if row.kind == "anonymous")})
-    lost = abandoned_data(before, after.launch, after.sidekicks, anonymous, unwritten_sources(txn.view(), before, own))
+    unwritten, earlier = unwritten_sources(txn.view(), before, own), [*earlier_launches(before)]
+    if why := why_data_is_unreadable(before, after, anonymous=anonymous, unwritten=unwritten, earlier=earlier):
+        raise RefusedError("InvalidOption", f"{before.name}: {why}: {POSTGRES_ADVICE}", "launchConfig")
+    lost = abandoned_data(before, after.launch, after.sidekicks, anonymous, unwritten)
     aliases = aliases_in(txn, before.environment_id) if lost else {}
     if lost := lacking_consent(lost, given_up, aliases):
         names = abbreviate(lost, MAX_NAMED)

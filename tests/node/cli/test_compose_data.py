@@ -3,12 +3,14 @@
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from node.ports import EngineVolume
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose as compose, lines, running, services, write
 from tests.node.cli.test_compose_folder import hosts_write_secrets as hosts_write_secrets, launch
+from tests.node.cli.test_compose_traffic import refusal
 
 BIND = "{type: bind, source: SOURCE, target: /b, read_only: true, bind: {selinux: z, create_host_path: false}}"
 REQUIRING = f"""
@@ -118,3 +120,26 @@ def test_one_off_database_container_only_reads_the_data_of_a_running_server(
     said = lines(compose(f"run -d --name once {service} bash"))
     [row] = (each for each in served.replica.state.containers.values() if each.name == "once")
     assert (row.launch.data_volumes, str(said).count("is read-only while db runs")) == (mounts, ":ro" in mounts[0])
+
+
+POSTGRES = "services: {db: {image: 'postgres:%s', volumes: ['%s:/var/lib/postgresql/data']}}\nvolumes: {%s: {}}"
+
+
+def test_new_major_version_of_postgres_needs_a_new_volume_whoever_asks(
+    compose: Compose, served: Served, typed: Typed
+) -> None:
+    write(POSTGRES % (15, "pg", "pg"))
+    lines(compose("up -d"))
+    state = served.replica.state
+    written = {key: replace(row, content="data") for key, row in state.volumes.items()}
+    served.replica._put(replace(state, volumes=written))
+    before = running(served)
+    write(text := POSTGRES % (18, "pg", "pg"))
+    said = [compose("up --plan").err, compose("up -d").err, typed("service", "upgrade", "shop/db", "postgres:18").err]
+    for each in (*said, refusal(served, text)):
+        assert ("data of PostgreSQL 15 in shop_pg" in each, "postgres-upgrade.md" in each) == (True, True)
+    assert running(served) == before
+    write(POSTGRES % (18, "new", "new"))
+    lines(compose("up -d --abandon-data shop_pg"))
+    lines(compose("up -d --rollback --yes --abandon-data shop_new"))
+    assert launch(served, "db").image == "postgres:15"
