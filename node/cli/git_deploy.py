@@ -102,7 +102,13 @@ class Extractor:
         print(f"Fetching submodule {job.url} at {commit_id[:12]}", file=sys.stderr)
         (parent := self.scratch / f"submodule-{self._submodules}").mkdir(0o711)
         (parent / "git").mkdir(0o700)
-        (git := Git(job, parent / "git")).fetch_commit(commit_id)
+        try:
+            git = Git(job, parent / "git")
+        except GitError as error:
+            raise GitError(
+                f"{error}; outside the source's own server, a submodule has only a member's rights"
+            ) from None
+        git.fetch_commit(commit_id)
         return self._write(git, commit_id, job.url, parent, levels)
 
     def _list(self, git: Git, commit_id: str, levels: int) -> bytes:

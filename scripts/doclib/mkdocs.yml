@@ -51,6 +51,7 @@ nav:
           - guides/cloudflare.md
           - guides/jobs.md
           - guides/catalog.md
+          - guides/postgres-upgrade.md
       - Operating:
           - guides/backups.md
           - guides/monitoring.md

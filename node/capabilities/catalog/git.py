@@ -121,7 +121,8 @@ class Git:
         job, tag = self._job, f"refs/tags/{self._job.branch}"
         refs = (f"refs/heads/{job.branch}", f"{tag}^{{}}", tag) if job.branch else ("HEAD",)
         listed = self.run("ls-remote", "--", job.url, *refs, timeout=job.limits.answer_timeout)
-        ids = {ref: found for found, ref in re.findall(r"(?m)^([0-9a-f]+)\t(.+)$", listed.decode(errors="replace"))}
+        lines = re.findall(r"(?m)^([0-9a-f]+)\t(.+)$", listed.decode(errors="replace"))
+        ids: dict[str, str] = {ref: found for found, ref in lines}
         if (ref := next(filter(ids.get, refs), None)) is None:
             what = f"branch or tag {job.branch}" if job.branch else "default branch: name one"
             raise GitError(f"the repository has no {what}")

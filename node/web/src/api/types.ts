@@ -249,6 +249,7 @@ export interface BuildImageInput extends Resource {
   readonly args: Readonly<Record<string, string>>;
   readonly dockerfile: string;
   readonly extraHosts: readonly string[];
+  readonly hasSecrets: boolean;
   readonly labels: Readonly<Record<string, string>>;
   readonly name: string;
   readonly needsBuildkit: boolean;
@@ -1082,6 +1083,7 @@ export interface Host extends Resource {
   readonly publicEndpoints: readonly PublicEndpoint[] | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
+  readonly reservedPorts: Readonly<Record<string, string>>;
   readonly state: "activating" | "active" | "deactivating" | "inactive" | "purged" | "purging" | "registering" | "removed" | "removing" | "requested" | "restoring" | "updating-active" | "updating-inactive";
   readonly transitioning: "yes" | "no" | "error";
   readonly transitioningMessage: string | null;
