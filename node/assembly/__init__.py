@@ -128,6 +128,7 @@ class Node:
             *([TunnelHealth(me, consensus, adapters.tunnel_answers, rng).part] if adapters.overlay else []),
             *([Part("stand-in", adapters.stand_in.run)] if adapters.stand_in else []),
             base.fence.part,
+            *([host.logs.part] if host.logs else []),
             host.agent.part,
             EngineHealth(me, consensus, engine, host.agent, host.has_lost_rules).part,
             DatabaseWatch(engine).part,

@@ -137,6 +137,8 @@ class Adapters:
     """The directory for load balancers' HAProxy files; None with a fake engine."""
     usage: Path | None = None
     """Where a day of resource usage history is stored; None disables storing it."""
+    kept_logs: Path | None = None
+    """Where the logs of removed containers are stored; None disables keeping them."""
     volume_files: VolumeFiles | None = None
     bridge: Bridge | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
@@ -192,6 +194,7 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
             engine=_make_engine(identity, folder, options),
             balancers=None if options.engine == "memory" else options.folders.balancers,
             usage=folder.path / "usage",
+            kept_logs=folder.path / "kept-logs",
             limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
             snapshot_every=snapshot_every,
         )

@@ -9,6 +9,7 @@ from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.local_images import LocalImages
 from node.capabilities.images.manual_builds import ManualBuildFinder
+from node.capabilities.logs.part import LogKeeper
 from node.capabilities.orchestrators.part import FOLDER, Orchestrator
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.contents import ContentWatch
@@ -43,6 +44,9 @@ class HostParts:
         """Prevents address spoofing and isolates stacks; None without an overlay."""
         self.quiescer = self._make_quiescer()
         """Pauses or stops containers while their volumes are backed up or restored."""
+        folder = adapters.kept_logs
+        self.logs = folder and LogKeeper(consensus, adapters.engine, folder, adapters.now_ms, adapters.offload)
+        """Keeps the logs of removed containers."""
         self.agent: Agent = self._make_agent()
         self.contents = ContentWatch(me, consensus, adapters.engine)
         """Reports which of this host's volumes hold data."""
@@ -120,6 +124,7 @@ class HostParts:
             signing_key=base.keys.lasting,
             fetch=lambda image: self.images.fetch(image),
             guard=self.guard,
+            keep_log=self.logs.keep if self.logs else None,
         )
 
     def _make_names(self, options: Options, feed: Feed) -> ZoneFeeder:
@@ -170,6 +175,7 @@ class HostParts:
             receive_volumes=self.mover.receive,
             serve_images=lambda *what: self.images.serve(*what),
             connect_orchestrator=self.orchestrator.connect,
+            serve_kept_logs=self.logs.serve if self.logs else None,
         )
         self.manual_builds = ManualBuildFinder(me, consensus, engine, base.link, base.seal_private)
         self.images: LocalImages = LocalImages(

@@ -124,6 +124,8 @@ class Agent:
     `host_search` returns this host's search domains. `is_refused` tells whether another host says that this one is
     no member, and `is_fenced` whether that is certain, so that all containers must stop. `guard` keeps their
     firewall rules. `quiescer` knows the containers that a backup or a restore needs as they are.
+
+    `keep_log` gets the uuid and Docker's id of each container before it is removed.
     """
 
     def __init__(
@@ -144,6 +146,7 @@ class Agent:
         guard: AddressGuard | None = None,
         quiescer: Quiescer | None = None,
         fetch: Fetch | None = None,
+        keep_log: Callable[[str, str], Awaitable[None]] | None = None,
     ) -> None:
         self._me, self._consensus = me, consensus
         self._engine = engine
@@ -157,6 +160,7 @@ class Agent:
         self._guard = guard
         self._quiescer = quiescer
         self._fetch = fetch
+        self._keep_log = keep_log
         self._memory = AgentMemory()
         self._limit = trio.CapacityLimiter(MAX_PARALLEL_STEPS)
         self._reporting = trio.Lock()
@@ -432,6 +436,8 @@ class Agent:
         try:
             if isinstance(action, Launch):  # Outside the limit on parallel steps, since a disk may hang.
                 inodes = await check_data(self._engine, action.required_data)
+            if isinstance(action, Remove) and self._keep_log is not None:
+                await self._keep_log(action.key, action.external_id)
             result = await self._execute(action)
         except EngineError as error:
             level = logging.DEBUG if has_fallback(self._memory, action, error.code) else logging.WARNING

@@ -7,6 +7,7 @@ A `container` field holds the container's id in the replicated state, not Docker
 pushed to a host, and is never fetched from a registry.
 """
 
+from collections.abc import Iterable, Iterator
 from typing import Annotated
 
 import msgspec
@@ -24,13 +25,25 @@ MAX_COMMAND = 1024
 """Maximum number of words in `RunCommand.command`."""
 MAX_CONTAINERS = 10_000
 """Maximum number of containers in one `ReadStats` request."""
+MAX_SEARCH_CHARS = 200
 
 
 class _Record(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
     """Base of all requests and messages."""
 
 
-class ReadLog(_Record, frozen=True, tag="logs"):
+class LineFilter(_Record, frozen=True):
+    """Selects log lines. An empty field selects all."""
+
+    first: str = ""
+    """The earliest time, as Docker writes it."""
+    last: str = ""
+    """The latest time."""
+    text: Annotated[str, msgspec.Meta(max_length=MAX_SEARCH_CHARS)] = ""
+    """Plain text that a line must contain, in upper or lower case."""
+
+
+class ReadLog(_Record, frozen=True, tag="logs", omit_defaults=True):
     """Read the log of a container; `container` is the id of its row."""
 
     container: int
@@ -39,6 +52,22 @@ class ReadLog(_Record, frozen=True, tag="logs"):
     """How many of the latest lines to read; None for all."""
     since: float | None = None
     """Skip lines older than this time, in seconds since the epoch."""
+    filter: LineFilter | None = None
+    """Without `follow`, `lines` counts only the lines that pass this."""
+
+
+class ReadKeptLogs(_Record, frozen=True, tag="kept logs"):
+    """Read the logs that a host has kept of removed containers: those named, and those of the services and stacks."""
+
+    environment: int
+    containers: frozenset[int] = frozenset()
+    services: frozenset[int] = frozenset()
+    stacks: frozenset[int] = frozenset()
+    besides: frozenset[tuple[int, str]] = frozenset()
+    """The containers whose logs the requester reads from Docker, each with its id there."""
+    filter: LineFilter = LineFilter()
+    lines: Annotated[int, msgspec.Meta(ge=1)] | None = None
+    """How many of the latest lines to read of each service and each stand-alone container; None for all."""
 
 
 class RunCommand(_Record, frozen=True, tag="exec"):
@@ -143,13 +172,30 @@ class RemoveImage(_Record, frozen=True, tag="remove image"):
 
 ImageRequest = AddImage | SendImage | FetchImage | RemoveImage
 Reach = ReachDocker | ReachPort | ProbePort | ReachOrchestrator
-StreamRequest = ReadLog | RunCommand | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
+StreamRequest = (
+    ReadLog | ReadKeptLogs | RunCommand | Attach | CopyFiles | ReadStats | Reach | ReceiveVolumes | ImageRequest
+)
 
 
 class Lines(_Record, frozen=True, tag=1):
-    """Lines of a log."""
+    """Lines of a log. Without any, the message is a keepalive during a search."""
 
     lines: tuple[LogLine, ...]
+
+
+class KeptLine(_Record, frozen=True):
+    """A line of a removed container, which had this `name`."""
+
+    container: int
+    service: int | None
+    name: str
+    line: LogLine
+
+
+class KeptLines(_Record, frozen=True, tag=9):
+    """Lines of kept logs."""
+
+    lines: tuple[KeptLine, ...]
 
 
 class ExecOutput(_Record, frozen=True, tag=2):
@@ -199,7 +245,7 @@ class Credit(_Record, frozen=True, tag=8):
     messages: int
 
 
-StreamMessage = Lines | ExecOutput | Input | InputEnd | Resize | Stats | Ended
+StreamMessage = Lines | KeptLines | ExecOutput | Input | InputEnd | Resize | Stats | Ended
 _AnyMessage = StreamMessage | Credit
 
 _encoder = msgspec.msgpack.Encoder()
@@ -243,15 +289,19 @@ def decode_stream_message(data: bytes) -> _AnyMessage:
 
 def split_lines(batch: tuple[LogLine, ...]) -> list[Lines]:
     """Split log lines into messages of bounded size."""
-    parts: list[Lines] = []
-    part: list[LogLine] = []
+    return [Lines(part) for part in batch_lines(batch, PART_BYTES)]
+
+
+def batch_lines[T: (LogLine, KeptLine)](lines: Iterable[T], max_bytes: int) -> Iterator[tuple[T, ...]]:
+    """Split lines into batches of about `max_bytes` at most. A longer line gets a batch to itself."""
+    part: list[T] = []
     size = 0
-    for line in batch:
-        if part and size + len(line.line) > PART_BYTES:
-            parts.append(Lines(tuple(part)))
+    for each in lines:
+        line, extra = (each.line, len(each.name) + 16) if isinstance(each, KeptLine) else (each, 0)
+        if part and size + len(line.line) > max_bytes:
+            yield tuple(part)
             part, size = [], 0
-        part.append(line)
-        size += len(line.line) + len(line.at) + 8
+        part.append(each)
+        size += len(line.line) + len(line.at) + 8 + extra
     if part:
-        parts.append(Lines(tuple(part)))
-    return parts
+        yield tuple(part)

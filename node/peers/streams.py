@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from node.model import Container, Host, host_of_node
 from node.peers.channel import Channel
+from node.peers.log_search import send_matches
 from node.peers.outbox import NETWORK_ERRORS
 from node.peers.rpc import PeerCaller, RpcError
 from node.peers.stream_ends import (
@@ -41,6 +42,7 @@ from node.peers.stream_messages import (
     ReachDocker,
     ReachOrchestrator,
     ReachPort,
+    ReadKeptLogs,
     ReadLog,
     ReadStats,
     ReceiveVolumes,
@@ -105,6 +107,8 @@ class Streams:
     """Handler for requests to add, send, fetch or remove an image. If None, such streams are closed."""
     connect_orchestrator: Callable[[str], AbstractAsyncContextManager[Connection]] | None = None
     """Opens a connection to the API of `kubernetes` or `swarm`, given that name. If None, such requests fail."""
+    serve_kept_logs: Callable[[ReadKeptLogs, StreamEnd], Awaitable[Ended]] | None = None
+    """Handler for requests for the logs of removed containers. If None, this host has none."""
     count: int = 0
     """How many streams this host serves now."""
 
@@ -235,7 +239,7 @@ class Streams:
         ended: Ended | None = None
         try:
             match request:
-                case ReadLog():
+                case ReadLog() | ReadKeptLogs():
                     async with _while_connected(stream):
                         ended = await self._read_log(request, stream)
                 case RunCommand() | Attach() | CopyFiles():
@@ -274,11 +278,18 @@ class Streams:
             return None if self.receive_volumes is None else await self.receive_volumes(request, stream)
         return None if self.serve_images is None else await self.serve_images(request, stream)
 
-    async def _read_log(self, request: ReadLog, stream: StreamEnd) -> Ended:
+    async def _read_log(self, request: ReadLog | ReadKeptLogs, stream: StreamEnd) -> Ended:
+        if isinstance(request, ReadKeptLogs):
+            return Ended() if self.serve_kept_logs is None else await self.serve_kept_logs(request, stream)
         external_id = self._external_id(request.container)
+        # Docker would count the lines before they are filtered.
+        matches = request.lines if request.filter and request.lines and not request.follow else None
         async with self.engine.logs(
-            external_id, follow=request.follow, lines=request.lines, since=request.since
+            external_id, follow=request.follow, lines=None if matches else request.lines, since=request.since
         ) as batches:
+            if request.filter is not None:
+                await send_matches(batches, stream, request.filter, matches)
+                return Ended()
             async for batch in batches:
                 for part in split_lines(batch):
                     await stream.send(part)

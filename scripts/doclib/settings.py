@@ -26,6 +26,8 @@ MEANINGS = {
     "host.image": 'The image of Corral in the command on the page "Add host".',
     "host.move.delay.seconds": "How long a service waits for a dead host that had under half its containers.",
     "lb.image": "The HAProxy image of new load balancers.",
+    "logs.kept.days": "How long hosts keep the [logs of removed containers](../guides/monitoring.md#logs).",
+    "logs.kept.mib": "How much disk space each host gives to those logs; 0 keeps none.",
     "password.min.length": "The least number of characters in a new password.",
     "quota.environment.mib": "How much of the cluster's state one environment may fill.",
     "stack.isolated": "Whether all new stacks are isolated.",

@@ -27,6 +27,7 @@ class FakeReplica:
         self.now = START
         self.rng = Random(7)
         self.leaderless_since: int | None = None
+        self.is_current = True
         self.voters: tuple[NodeId, ...] = (ME,)
         self.submitted: list[AnyCommand] = []
         self.known: dict[NodeId, MemberView] = {}

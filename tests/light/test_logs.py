@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -77,3 +78,47 @@ def test_container_that_fails_shows_why_and_its_last_lines(asked: LightNode) -> 
     assert row["startedAt"] <= row["finishedAt"]
     frames = asked.ask("GET", f"{path}/logfile?lines=3&format=json").body
     assert [frame["line"] for frame in frames] == ["49", "50", "oops"]
+
+
+def test_logs_outlive_a_deployment_but_not_their_stack(tmp_path: Path) -> None:
+    def deploy(version: str) -> None:
+        command = f"[sh, -c, 'echo {version} starts; echo {version} serves; sleep 1d']"
+        (tmp_path / "compose.yaml").write_text(
+            f"services: {{web: {{image: 'alpine:3', scale: 2, command: {command}}}}}"
+        )
+        assert run_node(*compose, "up", "-d", "--url", first.url).code == 0
+
+    def logs(*words: str) -> list[str]:
+        ran = run_node("logs", "--url", first.url, "--raw", *words)
+        assert ran.code == 0, ran.err
+        return sorted(ran.out.splitlines())
+
+    def files(node: LightNode) -> list[Path]:
+        return [*node.data.glob("kept-logs/*.log")]
+
+    compose = ("compose", "-p", "shop", "-f", str(tmp_path / "compose.yaml"))
+    with LightCluster(tmp_path / "cluster") as cluster:
+        first, second = cluster.found(), cluster.join()
+        deploy("v1")
+        old = containers(first)[0]
+        deploy("v2")
+        eventually(lambda: files(first) and files(second), "both hosts have kept a log")
+        eventually(lambda: "(1i" in run_node("logs", "--url", first.url, "shop/web").out, "an old one is removed")
+        assert logs("shop/web", "--grep", "START", "--since", "1h") == ["v1 starts"] * 2 + ["v2 starts"] * 2
+        assert logs("shop/web", "--until", "1h") == []
+        assert logs(old["id"]) == ["v1 serves", "v1 starts"]
+        assert run_node(*compose, "logs", "--url", first.url, "--grep", "v1 s").out.count("\n") == 4
+        assert "no host has kept its log" in run_node("logs", "--url", first.url, "1i999").err
+
+        assert run_node("stack", "rm", "shop", "--yes", "--url", first.url).code == 0
+        eventually(lambda: not (files(first) or files(second)), "the logs are deleted")
+        deploy("v3")
+        assert logs("shop/web", "--grep", "starts") == ["v3 starts"] * 2
+        deploy("v4")
+        eventually(lambda: files(first) and files(second), "both hosts have kept a log again")
+        cluster.kill(second)
+        assert "host h2 did not answer" in run_node("logs", "--url", first.url, "shop/web").err
+        cluster.start(second)
+        assert run_node("setting", "set", "logs.kept.mib", "x", "--url", first.url).code != 0
+        assert run_node("setting", "set", "logs.kept.mib", "0", "--url", first.url).code == 0
+        eventually(lambda: not (files(first) or files(second)), "the new quota counts")

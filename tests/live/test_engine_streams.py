@@ -8,15 +8,21 @@ from pathlib import Path
 
 import pytest
 import trio
+from msgspec.structs import replace
 
+from node.capabilities.logs.part import EDGE_LINES, MAX_LINES, LogKeeper
+from node.capabilities.logs.plan import GAP_NOTICE
+from node.capabilities.logs.store import LogFolder
 from node.engine.build_context import DOCKERFILE, pack_context
 from node.engine.buildkit import find_id_option
 from node.engine.dockerd import CALLS_AT_ONCE, DockerEngine
 from node.model.local_images import BuildOptions
+from node.peers.stream_messages import ReadKeptLogs
 from node.ports import ERR, OUT, EngineError, ExecSpec, StreamingEngine
 from scripts.lablib import Lab
 from scripts.lablib.procs import command_line
 from tests.live.engine_lab import ENGINES, HOST, client_of, one_host
+from tests.node.api.sockets.log_scene import LogScene
 from tests.node.engine.images_contract import ImagesContract, Written, build, reader
 from tests.node.engine.streams_contract import PATIENCE, StreamsContract, read_log
 
@@ -93,6 +99,29 @@ class TestDockerStreams(StreamsContract):
                 while (piece := await session.receive()) is not None:
                     found += piece[1]
         assert found.split() == [b"%d" % number for number in range(count)]
+
+    @pytest.mark.parametrize("count", [3, 200_000])
+    async def test_head_and_end_of_a_log_are_kept(
+        self, engine: StreamingEngine, image: str, tmp_path: Path, count: int
+    ) -> None:
+        scene, spec = await LogScene().run(), self.spec(image)
+        row = scene.replica.state.containers[await scene.add(1)]
+        made = await engine.create(replace(spec, launch=replace(spec.launch, command=("seq", str(count)))))
+        await engine.start(made)
+        with trio.fail_after(PATIENCE):
+            while [each.line for each in await read_log(engine, made, 1)] != [b"%d" % count]:
+                await trio.sleep(0.1)
+        keeper = LogKeeper(scene.replica, engine, tmp_path, scene.replica.now_ms, trio.to_thread.run_sync)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(keeper.run)
+            await keeper.keep(row.uuid, made)
+            nursery.cancel_scope.cancel()
+        await engine.remove(made)
+        folder = LogFolder(tmp_path)
+        lines = [each.line.line for each in folder.search(folder.load(), ReadKeptLogs(row.environment_id)) if each]
+        written = [b"%d" % number for number in range(1, count + 1)]
+        assert (lines[:EDGE_LINES], lines[-EDGE_LINES:]) == (written[:EDGE_LINES], written[-EDGE_LINES:])
+        assert (GAP_NOTICE in lines) == (count > MAX_LINES)
 
     async def test_line_longer_than_docker_keeps_whole_is_one_line(self, engine: StreamingEngine, running: str) -> None:
         long = b"x" * 40_000

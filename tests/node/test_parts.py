@@ -39,6 +39,8 @@ from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.keys.key_rotator import KeyRotator
 from node.capabilities.keys.secret_keys import KeyDistributor
 from node.capabilities.keys.shared_keys import SharedKeys
+from node.capabilities.logs.part import LogKeeper
+from node.capabilities.logs.store import LogFolder
 from node.capabilities.monitoring.plan.problems.problem import Problem as AnyProblem
 from node.capabilities.monitoring.problem_reporter import ProblemReporter
 from node.capabilities.redeploys.redeployer import Redeployer
@@ -126,6 +128,7 @@ from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack
 from tests.node.api.audit.test_writer import entry, rows
 from tests.node.api.client import context_of, find_silent
+from tests.node.api.sockets.log_scene import LogScene
 from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
 from tests.node.capabilities.alerts.alert_site import Lead, add_receiver, problem
@@ -359,6 +362,17 @@ async def hosts_are_asked_for_a_volume(folder: Path) -> None:
         fault.is_armed = True
         async with supervised("volume search", search.run):
             await until(lambda: [row.found_host_ids for row in consensus.state.volumes.values()] == [(1,)])
+
+
+async def log_of_a_removed_container_is_kept(folder: Path) -> None:
+    fault, scene = Fault(), await LogScene().run()
+    keeper = scene.keepers[1] = LogKeeper(scene.replica, scene.engines[1], folder, now_ms, fault.before(run_here))
+    fault.is_armed = True
+    async with supervised("kept logs", keeper.run):
+        await trio.sleep(60)
+        scene.say(number := await scene.add(1), "last words")
+        await scene.remove(number)
+        assert [each.origin.container_id for each in LogFolder(folder).load()] == [number]
 
 
 async def usage_is_kept(folder: Path) -> None:
@@ -1010,6 +1024,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "rejoining": locked_out_host_says_why,
     "volume backups": backup_gets_its_answer,
     "usage history": usage_is_kept,
+    "kept logs": log_of_a_removed_container_is_kept,
     "claim": start_is_recorded,
 }
 

@@ -23,6 +23,7 @@ from node.api.derived.logs import Frame, LogFrame, LogQuery, Subject, encode_fra
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Response
 from node.model import Container, Environment, Service, Stack
+from node.peers.stream_messages import MAX_SEARCH_CHARS
 
 LOGS, QUERY_CLAIM = "logs", "wish"
 """The names of two ticket claims: the log options in Rancher's format, and Corral's own `LogQuery`.
@@ -58,10 +59,19 @@ CONTAINER_LOGS = Definition(
             description="where to resume a broken stream: the `time` of each container's last line, by container id",
         ),
         "follow": define("boolean", CREATE, default=True),
+        "grep": define(
+            "string",
+            CREATE | NULLABLE,
+            max_length=MAX_SEARCH_CHARS,
+            description="plain text that each line must contain, in upper or lower case; for JSON frames",
+        ),
         "instanceIds": define(
             "array[string]",
             CREATE | NULLABLE,
             description="the containers whose logs to read; only for the action of a project",
+        ),
+        "kept": define(
+            "boolean", CREATE, default=False, description="whether JSON frames include the logs of removed containers"
         ),
         "lines": define(
             "int",
@@ -81,6 +91,12 @@ CONTAINER_LOGS = Definition(
         ),
         "timestamps": define(
             "boolean", CREATE, default=True, description="whether JSON frames include the time of each line"
+        ),
+        "until": define(
+            "string",
+            CREATE | NULLABLE,
+            max_length=40,
+            description="the time at which JSON frames end, written as `since`; it turns `follow` off",
         ),
     },
     acl={"admin": "c", "project": "c"},
@@ -109,13 +125,16 @@ def _after(positions: Mapping[str, str]) -> tuple[tuple[int, int], ...]:
 
 
 def _query(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogQuery:
-    since = data.get("since")
+    since, until = data.get("since"), data.get("until")
     return LogQuery(
         kind=kind,
         id=row.id,
-        follow=data["follow"],
+        follow=data["follow"] and until is None,
         lines=data.get("lines"),
         later_than=None if since is None else _moment(since, "since"),
+        until=None if until is None else _moment(until, "until"),
+        grep=data.get("grep") or "",
+        kept=bool(data.get("kept")),
         after=_after(data.get("after") or {}),
         times=data["timestamps"],
     )
@@ -204,7 +223,8 @@ class _TextWriter:
         return "".join(map(self._write_one, frames)).encode()
 
     def _write_one(self, frame: Frame) -> str:
-        name = "" if self._query.kind == "container" or frame.name is None else f"{frame.name} | "
+        label = f"{frame.name} ({frame.id})" if isinstance(frame, LogFrame) and frame.removed else frame.name
+        name = "" if self._query.kind == "container" or label is None else f"{label} | "
         if not isinstance(frame, LogFrame):
             return f"{name}[{frame.event}: {frame.detail}]\n"
         stamp = f"{frame.time} " if self._query.times and frame.time else ""
@@ -219,12 +239,17 @@ _FLAGS = {"true": True, "false": False}
 def _download_query(call: Call, row: Any) -> LogQuery:
     """Read the query of a download."""
     kinds: Mapping[type[Any], Subject] = {Container: "container", Service: "service", Stack: "environment"}
-    lines, times = call.query.get("lines", "100"), call.query.get("timestamps", "false")
+    lines = call.query.get("lines", "100")
     if not (lines.isascii() and lines.isdecimal() and len(lines) < 10 and int(lines) <= MAX_LINES):
         raise ApiError("InvalidFormat", f"lines: expected a number up to {MAX_LINES}", field="lines")
-    if times not in _FLAGS:
-        raise ApiError("InvalidFormat", "timestamps: expected true or false", field="timestamps")
-    options = {"follow": False, "lines": int(lines), "timestamps": _FLAGS[times], "since": call.query.get("since")}
+    if len(call.query.get("grep", "")) > MAX_SEARCH_CHARS:
+        raise ApiError("MaxLengthExceeded", f"grep has more than {MAX_SEARCH_CHARS} characters", field="grep")
+    options: dict[str, Any] = {name: call.query.get(name) for name in ("since", "until", "grep")}
+    options |= {"follow": False, "lines": int(lines)}
+    for name in ("timestamps", "kept"):
+        if (flag := call.query.get(name, "false")) not in _FLAGS:
+            raise ApiError("InvalidFormat", f"{name}: expected true or false", field=name)
+        options[name] = _FLAGS[flag]
     return _query(kinds[type(row)], row, options)
 
 

@@ -12,6 +12,7 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.api.definitions.state_backups import check_backup_setting
 from node.auth import password_rule
 from node.capabilities.alerts import plan as alerts
+from node.capabilities.logs import plan as kept_logs
 from node.capabilities.state_backups import plan as backups
 from node.commands import SetSetting
 from node.http.server.errors import ApiError
@@ -58,6 +59,7 @@ DEFAULTS = {
     IMAGE_SETTING: DEFAULT_BALANCER_IMAGE,
     ISOLATION_SETTING: "false",
     docker_access.SETTING: docker_access.DEFAULT,
+    **kept_logs.DEFAULTS,
     move_delay.SETTING: str(move_delay.DEFAULT),
     password_rule.SETTING: str(password_rule.DEFAULT_MIN_LENGTH),
     quotas.SETTING: str(quotas.DEFAULT_MIB),
@@ -136,6 +138,8 @@ def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
             parse_proxies(value)
         except ValueError as error:
             raise ApiError("InvalidFormat", str(error), field="value") from None
+    if value and name in kept_logs.DEFAULTS and kept_logs.parse_limit(value) is None:
+        raise ApiError("InvalidFormat", f"{name} is a whole number from 0 to {kept_logs.MAX_SETTING}", field="value")
     return write_url_setting(call, value or "") if name == URL_SETTING else _set(name, value)
 
 

@@ -13,6 +13,7 @@ import msgspec
 
 from node.api.calls.ids import format_id
 from node.model import Container, State, Table
+from node.peers.stream_messages import LineFilter
 from node.ports import ERR, UNFINISHED, LogLine
 from node.runtime.checkpoints import filter_rows
 
@@ -34,6 +35,12 @@ class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_default
     """How many past lines of each container to send first; None means all."""
     later_than: int | None = None
     """Only lines later than this, in nanoseconds since the epoch."""
+    until: int | None = None
+    """Only lines that are not later than this."""
+    grep: str = ""
+    """Only lines that contain this text, in upper or lower case."""
+    kept: bool = False
+    """Whether to read the logs that hosts have kept of removed containers too."""
     after: tuple[tuple[int, int], ...] = ()
     """Where to resume: pairs of a container id and the time of its last received line, in epoch nanoseconds."""
     times: bool = True
@@ -54,21 +61,24 @@ class LogFrame(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     time: str = ""
     continues: bool = False
     """Whether the next line of this stream is the rest of this one, which is too long for one frame."""
+    removed: bool = False
+    """Whether the line is from the kept log of a removed container."""
 
 
-LogEventName = Literal["began", "ended", "unavailable", "limited"]
+LogEventName = Literal["began", "ended", "unavailable", "limited", "silent"]
 """The kinds of status frames in a log stream.
 
 `began`: a new or restarted container has started, and its lines follow.  `ended`: the container has exited or was
 removed; `began` follows if it starts again.  `unavailable`: the container's log cannot be read at the moment.
-`limited`: there are too many containers, so only some of them are read.
+`limited`: there are too many containers, so only some of them are read.  `silent`: the kept logs of a host are missing.
 """
 
 
 class LogEvent(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """A status frame about the log of the container with this `id` and `name`.
 
-    The event `limited` has neither: it reports that there are too many containers to follow.
+    The event `limited` has neither: it reports that there are too many containers to follow. In the event `silent`
+    they are those of a host.
     """
 
     event: LogEventName
@@ -80,15 +90,16 @@ class LogEvent(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 Frame = LogFrame | LogEvent
 
 
-def frame_of(row: Container, line: LogLine) -> LogFrame:
-    """Return the frame for a log line of the container `row`; invalid UTF-8 becomes U+FFFD."""
+def frame_of(container_id: int, name: str, line: LogLine, *, removed: bool = False) -> LogFrame:
+    """Return the frame for a container's log line; invalid UTF-8 becomes U+FFFD."""
     return LogFrame(
-        format_id("container", row.id) or "",
-        row.title,
+        format_id("container", container_id) or "",
+        name,
         "stderr" if line.kind & ~UNFINISHED == ERR else "stdout",
         line.line.decode("utf-8", "replace"),
         line.at,
         bool(line.kind & UNFINISHED),
+        removed,
     )
 
 
@@ -121,6 +132,13 @@ def format_log_time(nanoseconds: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{rest:09d}Z"
 
 
+def filter_of(query: LogQuery) -> LineFilter | None:
+    """Return the filter that hosts apply for a query; None if Docker alone can select its lines."""
+    if query.until is None and not query.grep:
+        return None
+    return LineFilter(last="" if query.until is None else format_log_time(query.until), text=query.grep)
+
+
 _TABLES: dict[Subject, tuple[Table, str]] = {
     "container": ("containers", "id"),
     "service": ("services", "service_id"),
@@ -132,6 +150,14 @@ def subject_exists(state: State, query: LogQuery) -> bool:
     """Whether the queried container, service or stack still exists; raises KeyError for the kind `project`."""
     row = getattr(state, _TABLES[query.kind][0]).get(query.id)
     return row is not None and row.removed is None
+
+
+def environment_of(state: State, query: LogQuery) -> int | None:
+    """Return the id of the environment whose logs a query reads; None if its subject is gone."""
+    if query.kind == "project":
+        return query.id
+    row = getattr(state, _TABLES[query.kind][0]).get(query.id)
+    return None if row is None else int(row.environment_id)
 
 
 def has_log(row: Container) -> bool:

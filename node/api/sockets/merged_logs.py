@@ -2,7 +2,7 @@
 
 Existing lines are sent in timestamp order, then new lines as they are written. Little is buffered here: a slow client
 applies backpressure to the hosts. Containers created later are picked up, and an interrupted log resumes after its last
-line.
+line. On request, the existing lines include the logs that hosts have kept of removed containers.
 
 A *frame* is one log line, or a notice such as that a container has ended.
 """
@@ -18,6 +18,7 @@ import trio
 
 from node.api.calls.ids import format_id
 from node.api.derived.exits import exit_reason
+from node.api.derived.kept_logs import KeptTail, plan_kept_request
 from node.api.derived.logs import (
     BILLION,
     MILLION,
@@ -27,6 +28,7 @@ from node.api.derived.logs import (
     LogFrame,
     LogQuery,
     containers_of,
+    filter_of,
     format_log_time,
     frame_of,
     has_log,
@@ -34,9 +36,9 @@ from node.api.derived.logs import (
     pick_containers,
     subject_exists,
 )
-from node.model import Container, Service, State
+from node.model import Container, Host, Service, State
 from node.peers.stream_ends import StreamClosed, StreamEnd
-from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
+from node.peers.stream_messages import Ended, KeptLines, LineFilter, Lines, ReadKeptLogs, ReadLog, StreamRequest
 from node.peers.streams import StreamFailed
 from node.plan.conditions import container_state
 from node.runtime.checkpoints import with_checkpoints
@@ -66,6 +68,7 @@ BATCH_FRAMES = 500
 BATCH_BYTES = 32 * 1024
 
 FrameSink = Callable[[Sequence[Frame]], Awaitable[None]]
+_LineSink = Callable[[Sequence[LogFrame]], Awaitable[None]]
 
 
 class StreamOpener(Protocol):
@@ -94,10 +97,10 @@ class _Source:
     last_reported_exit: int = 0
     """The container's start count when its exit was last reported to the client."""
 
-    def request(self, *, follow: bool) -> ReadLog:
+    def request(self, wanted: LineFilter | None, *, follow: bool) -> ReadLog:
         """Return a request that starts slightly early, since float times are inexact; `_read` drops the duplicates."""
         since = None if not self.latest else (parse_log_time(self.latest) or 0) / BILLION - 1e-6
-        return ReadLog(self.row.id, follow=follow, lines=self.lines, since=since)
+        return ReadLog(self.row.id, follow=follow, lines=self.lines, since=since, filter=wanted)
 
     def note(self, frame: Frame) -> None:
         """Advance the position past a sent line, and drop the limit on the number of lines."""
@@ -112,21 +115,47 @@ class _Source:
 
 @dataclass(slots=True, eq=False)
 class _LogBacklog:
-    """What a container has written so far, while it is merged with that of others."""
+    """What a container has written so far, or what a host has kept, while it is merged with other logs."""
 
-    source: _Source
+    source: _Source | Host
     channel: trio.MemoryReceiveChannel[Sequence[LogFrame]]
+    timeout: float
+    """Seconds to wait for each message of the host."""
     frames: list[LogFrame] = field(default_factory=list)
     """Received frames that are not merged yet, newest first."""
-    is_late: bool = False
+    failure: str = ""
+    """Why lines are missing."""
 
-    async def has_more(self, timeout: float) -> bool:
+    async def has_more(self) -> bool:
         """Wait for the next line."""
-        with trio.move_on_after(timeout) as waiting, suppress(trio.EndOfChannel):
+        with trio.move_on_after(self.timeout) as waiting, suppress(trio.EndOfChannel):
             while not self.frames:
                 self.frames = [*reversed(await self.channel.receive())]
-        self.is_late = waiting.cancelled_caught
+                waiting.relative_deadline = self.timeout
+        if waiting.cancelled_caught and not self.failure:
+            self.failure = "it does not answer" if isinstance(self.source, Host) else "its host does not answer"
         return bool(self.frames)
+
+
+@dataclass(slots=True, eq=False)
+class _FrameBatcher:
+    """Collects frames, and passes them on in batches of bounded size."""
+
+    give: FrameSink
+    ready: list[Frame] = field(default_factory=list)
+    size: int = 0
+
+    async def add(self, frames: Sequence[LogFrame]) -> None:
+        for frame in frames:
+            self.ready.append(frame)
+            self.size += len(frame.line)
+            if len(self.ready) >= BATCH_FRAMES or self.size >= BATCH_BYTES:
+                await self.flush()
+
+    async def flush(self) -> None:
+        if ready := self.ready:
+            self.ready, self.size = [], 0
+            await self.give(ready)
 
 
 class MergedLogs:
@@ -163,12 +192,15 @@ class _LogSession:
     done: set[int] = field(default_factory=set)
     """Named containers that were read to their end."""
     poll_scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    kept_services: dict[str, int | None] = field(default_factory=dict)
+    """The service of each removed container whose lines have come, by the container's id in frames."""
 
     async def run(self) -> None:
         found = await self._find_new()
-        if not self.query.follow or len(found) > 1:
-            for start in range(0, len(found), MAX_FOLLOWED):
-                await self._send_backlog(found[start : start + MAX_FOLLOWED])
+        kept = plan_kept_request(self.replica.state, self.query, (source.row for source in found))
+        if not self.query.follow or len(found) > 1 or kept or self.query.grep:
+            for start in range(0, len(found) or 1, MAX_FOLLOWED):
+                await self._send_backlog(found[start : start + MAX_FOLLOWED], None if start else kept)
         if self.query.follow:
             await self._follow_all(found)
 
@@ -203,55 +235,73 @@ class _LogSession:
         waiting = sum(row.seen.status == "running" for row in new)
         return max(0, MAX_FOLLOWED - len(self.sources), min(waiting, MAX_FOLLOWED - running))
 
-    async def _send_backlog(self, sources: Sequence[_Source]) -> None:
-        """Send the existing lines, oldest first."""
-        failures: dict[int, str] = {}
+    async def _send_backlog(self, sources: Sequence[_Source], kept: ReadKeptLogs | None) -> None:
+        """Send the existing lines, oldest first. A single container has no timeout, unless it is tried again."""
+        hosts = self.replica.state.hosts.values() if kept else ()
+        asked = [host for host in hosts if kept and host.environment_id == kept.environment and host.removed is None]
+        timeout = FULL_READ_TIMEOUT if self._is_full_read else REPLY_TIMEOUT
+        if len(sources) == 1 and not (asked and self.query.follow):
+            timeout = inf
+        everyone: list[_Source | Host] = [*sources, *asked]
+        backlogs = []
         async with trio.open_nursery() as nursery:
-            backlogs = []
-            for source in sources:
+            for source in everyone:
                 send_channel, receive_channel = trio.open_memory_channel[Sequence[LogFrame]](0)
-                nursery.start_soon(self._fill, source, send_channel, failures)
-                backlogs.append(_LogBacklog(source, receive_channel))
-            await self._merge(backlogs)
+                limit = REPLY_TIMEOUT if isinstance(source, Host) else timeout
+                backlogs.append(_LogBacklog(source, receive_channel, limit))
+                nursery.start_soon(self._fill, backlogs[-1], send_channel, kept)
+            await self._merge(backlogs, KeptTail(kept.lines) if kept and kept.lines else None)
             nursery.cancel_scope.cancel()
-        if self.query.follow:
-            return  # Failures are retried while following, and reported then.
-        for backlog in backlogs:
-            if why := failures.get(backlog.source.row.id) or ("its host does not answer" if backlog.is_late else ""):
-                await self._send_event(backlog.source, "unavailable", why)
+        for source, why in ((each.source, each.failure) for each in backlogs if each.failure):
+            if isinstance(source, Host):
+                await self.give([LogEvent("silent", why, format_id("host", source.id), source.name)])
+            elif not self.query.follow:  # Otherwise failures are retried while following, and reported then.
+                await self._send_event(source, "unavailable", why)
 
     async def _fill(
-        self, source: _Source, send_channel: trio.MemorySendChannel[Sequence[LogFrame]], failures: dict[int, str]
+        self, backlog: _LogBacklog, channel: trio.MemorySendChannel[Sequence[LogFrame]], kept: ReadKeptLogs | None
     ) -> None:
-        async with send_channel:
-            if why := await self._read(source, send_channel.send, follow=False):
-                failures[source.row.id] = why
+        source = backlog.source
+        async with channel:
+            if isinstance(source, Host):
+                assert kept is not None
+                why = await self._read_kept(source.id, kept, channel.send) if source.up else "it is down"
+            else:
+                why = await self._read(source, channel.send, follow=False)
+                if why and kept and self._is_being_removed(source):
+                    # Its host has removed it, and the state does not say so yet.
+                    only = ReadKeptLogs(
+                        kept.environment, frozenset({source.row.id}), filter=kept.filter, lines=kept.lines
+                    )
+                    why = await self._read_kept(source.row.host_id or 0, only, channel.send)
+            backlog.failure = backlog.failure or why
 
-    async def _merge(self, backlogs: Sequence[_LogBacklog]) -> None:
-        """Send the lines of all backlogs in time order. A single container has no timeout: it holds up no other."""
-        timeout = inf if len(backlogs) == 1 else FULL_READ_TIMEOUT if self._is_full_read else REPLY_TIMEOUT
+    def _is_being_removed(self, source: _Source) -> bool:
+        return (row := self._row(source)) is None or row.desired == "removed"
+
+    async def _merge(self, backlogs: Sequence[_LogBacklog], tail: KeptTail | None) -> None:
+        """Send the lines of all backlogs in time order."""
         async with trio.open_nursery() as nursery:
             for backlog in backlogs:
-                nursery.start_soon(backlog.has_more, timeout)
+                nursery.start_soon(backlog.has_more)
         heads = [(backlog.frames[-1].time, place, backlog) for place, backlog in enumerate(backlogs) if backlog.frames]
         heapify(heads)
-        ready: list[Frame] = []
-        size = 0
+        batches = _FrameBatcher(self.give)
         while heads:
             _, place, backlog = heads[0]
             frame = backlog.frames.pop()
-            backlog.source.note(frame)
-            ready.append(frame)
-            size += len(frame.line)
-            if len(ready) >= BATCH_FRAMES or size >= BATCH_BYTES:
-                await self.give(ready)
-                ready, size = [], 0
-            if backlog.frames or await backlog.has_more(timeout):
+            if isinstance(backlog.source, Host):
+                service_id = self.kept_services[frame.id]
+            else:
+                service_id = backlog.source.row.service_id
+                backlog.source.note(frame)
+            await batches.add(tail.feed(frame, service_id) if tail else (frame,))
+            if backlog.frames or await backlog.has_more():
                 heapreplace(heads, (backlog.frames[-1].time, place, backlog))
             else:
                 heappop(heads)
-        if ready:
-            await self.give(ready)
+        await batches.add(tail.release() if tail else ())
+        await batches.flush()
 
     async def _follow_all(self, first: Sequence[_Source]) -> None:
         async with trio.open_nursery() as nursery:
@@ -349,21 +399,42 @@ class _LogSession:
         row = source.row
         await self.give([LogEvent(event, detail, format_id("container", row.id), row.title)])
 
-    async def _read(
-        self, source: _Source, give: Callable[[Sequence[LogFrame]], Awaitable[None]], *, follow: bool
-    ) -> str:
+    async def _read(self, source: _Source, give: _LineSink, *, follow: bool) -> str:
         """Send the new lines; return why the log could not be read, or an empty string at its normal end."""
-        if source.row.launch.log_driver == "none":
+        row, known = source.row, source.latest
+        if row.launch.log_driver == "none":
             return "its log driver is none"
-        known, ended = source.latest, Ended(error="its host broke off")
-        assert source.row.host_id is not None
+
+        async def take(message: Lines | KeptLines) -> None:
+            lines = message.lines if isinstance(message, Lines) else ()
+            # Lines without a time can't be told apart: they come again.
+            new = [frame_of(row.id, row.title, line) for line in lines if not line.at or line.at > known]
+            if new or not follow:
+                await give(new)
+
+        assert row.host_id is not None
+        return await self._receive(row.host_id, source.request(filter_of(self.query), follow=follow), take)
+
+    async def _read_kept(self, host_id: int, request: ReadKeptLogs, give: _LineSink) -> str:
+        """Send a host's kept lines; return why they could not be read, or an empty string."""
+
+        async def take(message: Lines | KeptLines) -> None:
+            frames = []
+            for each in message.lines if isinstance(message, KeptLines) else ():
+                frames.append(frame_of(each.container, each.name, each.line, removed=True))
+                self.kept_services[frames[-1].id] = each.service
+            await give(frames)
+
+        return await self._receive(host_id, request, take)
+
+    async def _receive(
+        self, host_id: int, request: StreamRequest, take: Callable[[Lines | KeptLines], Awaitable[None]]
+    ) -> str:
+        ended = Ended(error="its host broke off")
         try:
-            async with self.streams.open(source.row.host_id, source.request(follow=follow)) as stream:
-                while isinstance(message := await stream.receive(), Lines):
-                    # Lines without a time can't be told apart: they come again.
-                    new = [frame_of(source.row, line) for line in message.lines if not line.at or line.at > known]
-                    if new:
-                        await give(new)
+            async with self.streams.open(host_id, request) as stream:
+                while isinstance(message := await stream.receive(), Lines | KeptLines):
+                    await take(message)
                 if isinstance(message, Ended):
                     ended = message
         except* StreamFailed as errors:

@@ -14,7 +14,7 @@ import msgspec
 
 from node.cli.commands.compose_containers import cp, down, exec_
 from node.cli.commands.containers import print_containers
-from node.cli.commands.logs import MAX_LINES, print_logs
+from node.cli.commands.logs import MAX_LINES, filter_options, print_logs, read_filters
 from node.cli.commands.runs import run_container, run_options
 from node.cli.compose.adopting import find_adoptable, take_over
 from node.cli.compose.building import resolve_built_images
@@ -183,10 +183,10 @@ def _warn_of_unapplied(deployment: Deployment, plan: Sequence[PlanEntry], *flags
 
 
 def _print_logs(
-    deployment: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False
+    deployment: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False, **more: Any
 ) -> None:
     services = candidates_of(row for row in deployment.stack.rows(names) if has_containers(row))
-    body = {"follow": follow, "lines": lines}
+    body = {"follow": follow, "lines": lines, **more}
     print_logs(deployment.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
 
 
@@ -497,10 +497,14 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     help="Lines per container.",
 )
 @click.option("--timestamps", "-t", is_flag=True, help="Show the time of each line.")
+@filter_options
 @connection_options(env=False)
 @pass_session
-def logs(session: ApiSession, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool) -> None:
-    """Print the logs of services, from all hosts."""
+def logs(
+    session: ApiSession, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool, **filters: Any
+) -> None:
+    """Print the logs of services, from all hosts, with those of their removed containers."""
+    wanted = read_filters(follow=follow, **filters)
     deployment = _load_deployment(session, services)
     _print_logs(
         deployment,
@@ -508,6 +512,7 @@ def logs(session: ApiSession, services: tuple[str, ...], follow: bool, lines: in
         lines,
         follow=follow,
         timestamps=timestamps,
+        **wanted,
     )
 
 

@@ -197,6 +197,7 @@ DIFFERENCES = (
     (r"(account|password|projectMember) field uuid\.create", "uuids are drawn by the node"),
     (r"containerExec (collectionMethods|link) .*", "there is never a list of commands that run"),
     (r"containerLogs field extra (after|since)", "for those who have read up to some moment"),
+    (r"containerLogs field extra (grep|kept|until)", "to search the logs, also those of removed containers"),
     (r"containerLogs field extra timestamps", "whether lines in JSON have their time"),
     (r"containerLogs field extra (instanceIds|serviceIds)", "whose logs a project's stream has"),
     (r"(environment|project|service) actions extra logs", "the logs of all containers in one stream"),

@@ -211,6 +211,8 @@ def test_followed_service_tells_of_containers_that_come_later_and_of_those_that_
         assert process.stdout is not None
         assert process.stdout.readline() == b"web_nginx_1 | three\n"
         assert process.stderr is not None
+        for name in (b"h2", b"h3"):
+            assert process.stderr.readline().startswith(b"host %b did not answer, so logs of removed" % name)
         assert process.stderr.readline().startswith(b"web_nginx_1: the log ended")
         assert said("docker-2", b"four") == "web_nginx_2 | four\n"
         assert ended(process)[0] == 130
@@ -252,7 +254,18 @@ def test_logs_of_what_there_is_not_are_an_error(box: Typed) -> None:
         assert f"no {noun} '{name}'" in result.err
 
 
-@pytest.mark.parametrize("words", [("--tail", "x"), ("--tail", "100001"), ("--since", "x"), ("--since", "2016-99-01")])
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("--tail", "x"),
+        ("--tail", "100001"),
+        ("--since", "x"),
+        ("--since", "2016-99-01"),
+        ("--until", "x"),
+        ("--until", "1h", "-f"),
+        ("--since", "1h", "--until", "2h"),
+    ],
+)
 def test_logs_refuse_nonsense(box: Typed, words: tuple[str, ...]) -> None:
     assert box("logs", "box", *words).code == 2
 

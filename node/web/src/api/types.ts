@@ -659,11 +659,14 @@ export interface ContainerForward extends Resource {
 export interface ContainerLogs extends Resource {
   readonly after: Readonly<Record<string, string>> | null;
   readonly follow: boolean;
+  readonly grep: string | null;
   readonly instanceIds: readonly string[] | null;
+  readonly kept: boolean;
   readonly lines: number | null;
   readonly serviceIds: readonly string[] | null;
   readonly since: string | null;
   readonly timestamps: boolean;
+  readonly until: string | null;
 }
 
 export interface ContainerMigration extends Resource {

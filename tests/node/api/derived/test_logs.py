@@ -38,9 +38,9 @@ def test_moment_is_written_as_it_is_read(moment: int) -> None:
 
 def test_frames_have_only_what_there_is_to_say() -> None:
     frames: list[Frame] = [
-        frame_of(PLACED, LogLine(OUT, "t", b"a")),
-        frame_of(PLACED, LogLine(ERR | UNFINISHED, "t", b"\xc3")),
-        frame_of(PLACED, LogLine(BOTH, "", b"<b>")),
+        frame_of(PLACED.id, PLACED.title, LogLine(OUT, "t", b"a")),
+        frame_of(PLACED.id, PLACED.title, LogLine(ERR | UNFINISHED, "t", b"\xc3")),
+        frame_of(PLACED.id, PLACED.title, LogLine(BOTH, "", b"<b>")),
         LogEvent("limited", "too many"),
     ]
     common = {"id": "1i1", "name": "c"}

@@ -2,12 +2,14 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 import msgspec
 import trio
 
 from node.api.sockets.merged_logs import MergedLogs
+from node.capabilities.logs.part import LogKeeper
 from node.commands import SetContainerDesired
 from node.engine.memory import MemoryEngine
 from node.peers.stream_ends import StreamEnd
@@ -15,6 +17,7 @@ from node.peers.stream_messages import StreamMessage, StreamRequest
 from node.peers.streams import StreamFailed, Streams
 from node.ports import OUT, ContainerSpec
 from tests.fakes import states
+from tests.fakes.consensus import run_here
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client, make_service, make_stack
 from tests.node.api.resources.test_methods import add_container, report
@@ -50,6 +53,7 @@ class LogScene:
         self.replica = FakeReplica(open_access=True)
         self.engines: dict[int, MemoryEngine] = {}
         self.streams: dict[int, Streams] = {}
+        self.keepers: dict[int, LogKeeper] = {}
         self.cut: dict[int, str] = {}
         """Hosts that cannot be reached, and why."""
         self.silent: set[int] = set()
@@ -69,6 +73,17 @@ class LogScene:
         made = await make_service(self.client, self.stack, startOnCreate=True, scale=3)
         self.service = int(made["id"][2:])
         return self
+
+    @asynccontextmanager
+    async def keeping(self, folder: Path) -> AsyncIterator[None]:
+        """Keep the logs of removed containers during the block, in a folder for each host."""
+        async with trio.open_nursery() as nursery:
+            for host_id, engine in self.engines.items():
+                keeper = LogKeeper(self.replica, engine, folder / str(host_id), self.replica.now_ms, run_here)
+                self.keepers[host_id], self.streams[host_id].serve_kept_logs = keeper, keeper.serve
+                await nursery.start(keeper.run)
+            yield
+            nursery.cancel_scope.cancel()
 
     @asynccontextmanager
     async def open(self, host_id: int, request: StreamRequest) -> AsyncIterator[StreamEnd]:
@@ -105,10 +120,14 @@ class LogScene:
         starts = self.replica.state.containers[number].seen.starts + 1
         self._report(number, status="running", exit_code=None, starts=starts)
 
-    async def remove(self, number: int) -> None:
+    async def remove(self, number: int, *, reports: bool = True) -> None:
         self.replica.apply(SetContainerDesired(id=number, desired="removed", why="test"))
+        row = self.replica.state.containers[number]
+        if keeper := self.keepers.get(row.host_id or 0):
+            await keeper.keep(row.uuid, self.names[number])
         await self._engine(number).remove(self.names[number])
-        report(self.replica, number, status="gone")
+        if reports:
+            report(self.replica, number, status="gone")
 
     def _report(self, number: int, **seen: Any) -> None:
         before = self.replica.state.containers[number].seen
