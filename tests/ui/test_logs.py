@@ -1,5 +1,7 @@
 """Logs in the browser: long ones, those of several containers, and hostile ones."""
 
+import re
+
 import pytest
 from playwright.sync_api import Locator, Page, WebSocketRoute, expect
 
@@ -101,3 +103,34 @@ def test_log_goes_on_after_a_break_without_doubles(page: Page, cluster: LightClu
     expect(log.get_by_text("second")).to_have_count(3)
     expect(log.get_by_text("first")).to_have_count(3)
     assert len(connections) == 2
+
+
+@pytest.mark.tier(2)
+def test_service_shows_and_searches_the_logs_of_removed_containers(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    stack = node.ask("POST", f"{PROJECT}/environments", {"name": "diary"}).body
+    launch = {"imageUuid": "docker:busybox", "command": ["sh", "-c", "echo ready; sleep 1d"]}
+    body = {"name": "web", "environmentId": stack["id"], "launchConfig": launch, "startOnCreate": True}
+    service = node.ask("POST", f"{PROJECT}/services", body).body["id"]
+    wait_state(node, f"services/{service}", "active")
+    old = node.ask("GET", f"{PROJECT}/containers?name=diary_web_1").body["data"][0]["id"]
+    script = "echo needle >/proc/1/fd/1; seq 2000 >/proc/1/fd/1"
+    assert run_node("exec", "--url", node.url, old, "sh", "-c", script).code == 0
+    node.ask("DELETE", f"{PROJECT}/containers/{old}")
+    wait_state(node, f"containers/{old}", "removed")
+
+    page.goto(address_of(node, f"/env/1a5/infra/container-log?serviceId={service}"))
+    log = page.get_by_role("log")
+    expect(log.locator(".log-line", has_text="2000")).to_contain_text(f"diary_web_1 ({old})")
+    page.get_by_label("Find in the log").fill("NEEDLE")
+    expect(log.locator(".log-line")).to_have_count(0)
+    page.get_by_role("button", name="Search whole log").click()
+    expect(log.locator("mark")).to_have_text("needle")
+    page.get_by_label("Find in the log").fill("")
+    page.get_by_label("Since").select_option("Last hour")
+    expect(page.get_by_text(re.compile(r"^2,00\d lines"))).to_be_visible()
+
+    silent = '[{"event": "silent", "detail": "it is down", "id": "1h9", "name": "h9"}]'
+    page.route_web_socket("**/v1/logs/*", lambda socket: socket.send(silent))
+    page.reload()
+    expect(page.get_by_role("alert").filter(has_text="No answer from h9")).to_be_visible()

@@ -8,7 +8,9 @@ export interface LogFrame {
   readonly stream?: "stdout" | "stderr";
   readonly line?: string;
   readonly time?: string;
-  readonly event?: "began" | "ended" | "unavailable" | "limited";
+  readonly event?: "began" | "ended" | "unavailable" | "limited" | "silent";
+  /** The line is from the kept log of a removed container. */
+  readonly removed?: boolean;
   readonly detail?: string;
 }
 
@@ -37,12 +39,17 @@ export class LogLines {
   lines: LogLine[] = [];
   /** How many were dropped to make room. */
   dropped = 0;
+  /** The hosts that did not send their kept logs. */
+  readonly silent = new Set<string>();
   readonly #latest = new Map<string, string>();
   #size = 0;
   #count = 0;
 
   add(frames: readonly LogFrame[]): void {
-    for (const frame of frames) this.#put(this.#read(frame));
+    for (const frame of frames) {
+      if (frame.event === "silent") this.silent.add(frame.name ?? "");
+      else this.#put(this.#read(frame));
+    }
     this.#trim();
   }
 
@@ -63,7 +70,7 @@ export class LogLines {
     return {
       key: ++this.#count,
       id: id ?? "",
-      name: name ?? "",
+      name: frame.removed ? `${name} (${id})` : (name ?? ""),
       time: time || (this.lines.at(-1)?.time ?? ""),
       isError: stream === "stderr",
       text: plainOf(raw),

@@ -25,11 +25,19 @@ const FIRST_WAIT = 500;
 const LONGEST_WAIT = 10_000;
 const GONE = 1008;
 
-/** `action` is the URL of the action `logs`; `first` is how many lines of each container to begin with. */
+/** Which lines to begin with: parameters of the action `logs`. */
+export interface LogSelection {
+  readonly lines: number;
+  readonly kept: boolean;
+  readonly since?: string;
+  readonly grep?: string;
+}
+
+/** `action` is the URL of the action `logs`. */
 export const actionSource =
-  (action: string, first: number): LogSource =>
+  (action: string, selection: LogSelection): LogSource =>
   async (after, take, signal) => {
-    const wish = { follow: true, lines: first, ...(Object.keys(after).length > 0 && { after }) };
+    const wish = { follow: true, ...selection, ...(Object.keys(after).length > 0 && { after }) };
     const { url, token } = await post<{ url: string; token: string }>(action, wish);
     signal.throwIfAborted();
     const socket = new WebSocket(

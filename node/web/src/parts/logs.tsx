@@ -37,6 +37,11 @@ const words = speak(
     nothing: "No output yet",
     over: "It is gone: no more lines will come",
     paused: "Paused here; new lines wait below",
+    search: "Search whole log",
+    searched: "the whole log was searched",
+    silent: (hosts: string) => `No answer from ${hosts}: logs of removed containers may be missing.`,
+    since: "Since",
+    spans: { "": "Latest lines", "15m": "Last 15 minutes", "1h": "Last hour", "1d": "Last day", "7d": "Last week" },
     stderr: "stderr only",
     stdout: "stdout only",
     stream: "Stream",
@@ -62,6 +67,11 @@ const words = speak(
     nothing: "还没有任何输出",
     over: "对象已删除：不会再有新的日志",
     paused: "已停在此处，新的日志在下方",
+    search: "搜索全部日志",
+    searched: "已搜索全部日志",
+    silent: (hosts: string) => `${hosts} 没有响应：已删除容器的日志可能不完整。`,
+    since: "起始时间",
+    spans: { "": "最新的行", "15m": "最近 15 分钟", "1h": "最近 1 小时", "1d": "最近 1 天", "7d": "最近 1 周" },
     stderr: "仅错误输出",
     stdout: "仅标准输出",
     stream: "输出类型",
@@ -80,11 +90,49 @@ interface Props {
 /** Lines of each container to begin with. */
 const FIRST = { containers: 10_000, services: 1_000, environments: 500 };
 const MOST_DOWNLOADED = 100_000;
+/** The choices for "since", in minutes. */
+const SPANS: Readonly<Record<string, number>> = { "15m": 15, "1h": 60, "1d": 1_440, "7d": 10_080 };
+/** The API searches for no longer text. */
+const LONGEST_SEARCH = 200;
+
+/** The text that the hosts search for; none while the field only filters the lines in the page. */
+const searchedText = (): string => (queryOf("whole") ? queryOf("find").slice(0, LONGEST_SEARCH) : "");
+
+function find(text: string): void {
+  setQuery("whole", "");
+  setQuery("find", text);
+}
 
 export function Logs({ list, id }: Props) {
   const url = `${listUrl(list)}/${id}`;
-  const source = actionSource(`${url}/?action=logs`, FIRST[list]);
-  return <LogsOf url={url} name={id} source={source} hasNames={list !== "containers"} file={`${url}/logfile`} />;
+  const hasNames = list !== "containers";
+  const [span, grep] = [queryOf("since"), searchedText()];
+  const filter = useMemo(() => {
+    const minutes = SPANS[span];
+    return { ...(minutes && { since: String(Date.now() - minutes * 60_000) }), ...(grep && { grep }) };
+  }, [span, grep]);
+  const lines = filter.since ? FIRST.containers : FIRST[list];
+  const source = actionSource(`${url}/?action=logs`, { lines, kept: hasNames, ...filter });
+  const query = new URLSearchParams({ lines: String(MOST_DOWNLOADED), kept: String(hasNames), ...filter });
+  const file = `${url}/logfile?${query}`;
+  return (
+    <LogsOf
+      url={file}
+      name={id}
+      source={source}
+      hasNames={hasNames}
+      file={file}
+      onSearch={() => setQuery("whole", "1")}
+    >
+      <select aria-label={words.since} value={span} onChange={(event) => setQuery("since", event.currentTarget.value)}>
+        {Object.entries(words.spans).map(([value, label]) => (
+          <option key={value} value={value}>
+            {label}
+          </option>
+        ))}
+      </select>
+    </LogsOf>
+  );
 }
 
 interface SourceProps {
@@ -95,11 +143,15 @@ interface SourceProps {
   readonly hasNames: boolean;
   /** Errors cannot be told from other output. */
   readonly isMixed?: boolean;
-  /** Where more lines can be downloaded than the page keeps. */
+  /** Where more lines can be downloaded than the page keeps: a URL with a query. */
   readonly file?: string;
+  /** Has the source search for the text in the field, also in the lines that the page does not have. */
+  readonly onSearch?: () => void;
+  /** Further tools. */
+  readonly children?: ComponentChildren;
 }
 
-export function LogsOf({ url, name, source, hasNames, isMixed = false, file }: SourceProps) {
+export function LogsOf({ url, name, source, hasNames, isMixed = false, file, onSearch, children }: SourceProps) {
   const stream = useStream(url, source);
   const [hasTimes, setTimes] = useKept("corral.log.times", false);
   const [isWrapped, setWrapped] = useKept("corral.log.wrap", true);
@@ -118,8 +170,15 @@ export function LogsOf({ url, name, source, hasNames, isMixed = false, file }: S
           aria-label={words.find}
           data-key="/"
           value={wanted}
-          onInput={(event) => setQuery("find", event.currentTarget.value)}
+          onInput={(event) => find(event.currentTarget.value)}
+          onKeyDown={(event) => event.key === "Enter" && wanted && onSearch?.()}
         />
+        {onSearch && wanted && !searchedText() && (
+          <button type="button" class="link" onClick={onSearch}>
+            {words.search}
+          </button>
+        )}
+        {children}
         <select
           hidden={isMixed}
           aria-label={words.stream}
@@ -133,11 +192,7 @@ export function LogsOf({ url, name, source, hasNames, isMixed = false, file }: S
         <Check label={words.times} isOn={hasTimes} onChange={setTimes} />
         <Check label={words.wrap} isOn={isWrapped} onChange={setWrapped} />
         {file ? (
-          <a
-            class="push"
-            href={withSession(localPath(`${file}?lines=${MOST_DOWNLOADED}&timestamps=${hasTimes}`))}
-            download={`${name}.log`}
-          >
+          <a class="push" href={withSession(localPath(`${file}&timestamps=${hasTimes}`))} download={`${name}.log`}>
             {words.download}
           </a>
         ) : (
@@ -213,8 +268,9 @@ interface ViewProps {
 function LogView(props: ViewProps) {
   const { stream, wanted, output, hasTimes, hasNames, isWrapped } = props;
   const version = stream.version.value;
-  const { lines, dropped } = stream.log;
-  const shown = useMemo(() => choose(lines, wanted, output), [version, wanted, output]);
+  const { lines, dropped, silent } = stream.log;
+  const isSearch = searchedText() !== "";
+  const shown = useMemo(() => choose(lines, wanted, output), [stream, version, wanted, output]);
   const view = useRef<HTMLDivElement>(null);
   const size = useSize(view);
   const nameWidth = hasNames ? Math.min(32, Math.max(0, ...shown.map((line) => line.name.length))) : 0;
@@ -235,10 +291,15 @@ function LogView(props: ViewProps) {
   const standing = stream.standing.value;
   const showAround = (line: LogLine) => {
     goTo(line);
-    setQuery("find", "");
+    find("");
   };
   return (
     <>
+      {silent.size > 0 && (
+        <p class="soft" role="alert">
+          {words.silent([...silent].join(", "))}
+        </p>
+      )}
       <div class="log-frame card">
         <div
           ref={view}
@@ -255,7 +316,7 @@ function LogView(props: ViewProps) {
           >
             {shown.slice(from, to).map((line) => (
               <Line key={line.key} line={line} wanted={wanted} hasTimes={hasTimes} nameWidth={nameWidth}>
-                {wanted && (
+                {wanted && !isSearch && (
                   <button type="button" class="link log-around" onClick={() => showAround(line)}>
                     {words.around}
                   </button>
@@ -276,6 +337,7 @@ function LogView(props: ViewProps) {
       <p class="line log-foot" role="status">
         <span>
           {wanted || output ? words.matches(shown.length, lines.length) : words.lines(lines.length)}
+          {isSearch && ` · ${words.searched}`}
           {dropped > 0 && props.hasFile && ` · ${words.dropped(dropped)}`}
         </span>
         <span class="push">{standingWord(standing, isFollowing, lines.length)}</span>
@@ -424,7 +486,7 @@ function Line({ line, wanted, hasTimes, nameWidth, children }: LineProps) {
 }
 
 function Text({ line, wanted }: { line: LogLine; wanted: string }) {
-  if (line.event) return <>{`— ${words[line.event]}${line.text ? `: ${line.text}` : ""}`}</>;
+  if (line.event && line.event !== "silent") return <>{`— ${words[line.event]}${line.text ? `: ${line.text}` : ""}`}</>;
   const text = line.text.slice(0, MOST_DRAWN);
   if (wanted) {
     const parts = text.split(new RegExp(`(${escaped(wanted)})`, "i"));
