@@ -501,7 +501,7 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
 @connection_options(env=False)
 @pass_session
 def logs(
-    session: ApiSession, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool, **filters: Any
+    session: ApiSession, /, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool, **filters: Any
 ) -> None:
     """Print the logs of services, from all hosts, with those of their removed containers."""
     wanted = read_filters(follow=follow, **filters)

@@ -82,7 +82,7 @@ def read_filters(*, follow: bool, since: str | None, until: str | None, grep: st
 @connection_options()
 @pass_session
 def command(
-    session: ApiSession, names: tuple[str, ...], follow: bool, tail: str, raw: bool, timestamps: bool, **filters: Any
+    session: ApiSession, /, names: tuple[str, ...], follow: bool, tail: str, raw: bool, timestamps: bool, **filters: Any
 ) -> None:
     """Print the logs of containers; NAMES are containers and services.
 

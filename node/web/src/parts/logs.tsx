@@ -41,7 +41,6 @@ const words = speak(
     searched: "the whole log was searched",
     silent: (hosts: string) => `No answer from ${hosts}: logs of removed containers may be missing.`,
     since: "Since",
-    spans: { "": "Latest lines", "15m": "Last 15 minutes", "1h": "Last hour", "1d": "Last day", "7d": "Last week" },
     stderr: "stderr only",
     stdout: "stdout only",
     stream: "Stream",
@@ -71,7 +70,6 @@ const words = speak(
     searched: "已搜索全部日志",
     silent: (hosts: string) => `${hosts} 没有响应：已删除容器的日志可能不完整。`,
     since: "起始时间",
-    spans: { "": "最新的行", "15m": "最近 15 分钟", "1h": "最近 1 小时", "1d": "最近 1 天", "7d": "最近 1 周" },
     stderr: "仅错误输出",
     stdout: "仅标准输出",
     stream: "输出类型",
@@ -79,6 +77,11 @@ const words = speak(
     unavailable: "暂时无法读取",
     wrap: "自动换行",
   },
+);
+
+const spanWords = speak(
+  { "": "Latest lines", "15m": "Last 15 minutes", "1h": "Last hour", "1d": "Last day", "7d": "Last week" },
+  { "": "最新的行", "15m": "最近 15 分钟", "1h": "最近 1 小时", "1d": "最近 1 天", "7d": "最近 1 周" },
 );
 
 interface Props {
@@ -125,7 +128,7 @@ export function Logs({ list, id }: Props) {
       onSearch={() => setQuery("whole", "1")}
     >
       <select aria-label={words.since} value={span} onChange={(event) => setQuery("since", event.currentTarget.value)}>
-        {Object.entries(words.spans).map(([value, label]) => (
+        {Object.entries(spanWords).map(([value, label]) => (
           <option key={value} value={value}>
             {label}
           </option>
