@@ -113,7 +113,7 @@ KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "service.x-corral.domains": {
         **_honoured("domain", "`NAME[:PORT][/PATH]`"),
         **_honoured(
-            "plain_http allow basic_auth rate_limit redirect strip_prefix log_requests certificate",
+            "plain_http allow basic_auth rate_limit redirect strip_prefix log_requests certificate protocol",
             "see docs/guides/domains.md",
         ),
     },

@@ -57,6 +57,7 @@ _DOMAIN_OPTIONS: Mapping[str, Callable[[Value], Any]] = {
     **dict.fromkeys(("plain_http", "strip_prefix", "log_requests"), values.boolean),
     **dict.fromkeys(("allow", "basic_auth"), values.texts),
     "rate_limit": values.integer,
+    "protocol": values.one_of("http", "h2c", "https"),
     **dict.fromkeys(("redirect", "certificate"), values.text),
 }
 

@@ -8,6 +8,8 @@ from node.model.health import HealthCheck
 
 ListenerProtocol = Literal["http", "https", "tcp", "tls"]
 """The protocol of a balancer's listener.  `https` and `tls` terminate TLS at the balancer."""
+TargetProtocol = Literal["http", "h2c", "https"]
+"""What the containers behind a domain speak. `h2c` is HTTP/2 without TLS, as gRPC servers use it."""
 
 
 class PortRule(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -81,6 +83,8 @@ class DomainOptions(
     """Whether requests are written to the balancer's log."""
     certificate: str = ""
     """The name of the uploaded certificate that is served for the host name and all its paths; empty: order one."""
+    protocol: TargetProtocol = "http"
+    """The protocol between the balancer and the containers."""
 
 
 NO_OPTIONS = DomainOptions()

@@ -96,6 +96,7 @@ SECTIONS = {
         "strip_prefix": Key(FLAG, "Removes the domain's path from requests, and sends it as `X-Forwarded-Prefix`."),
         "log_requests": Key(FLAG, "Logs requests in `node logs corral-domains/balancer`, which all members can read."),
         "certificate": Key(TEXT, "The name of a certificate from `node certificate add`, instead of an ordered one."),
+        "protocol": Key(TEXT, "What the containers speak: `http` (the default), `h2c` as for gRPC, or `https`."),
     },
     "service.x-corral.backup": {
         "every": Key(TEXT, "An interval such as `6h`, a cron expression with an optional zone, `never` or `inherit`."),

@@ -63,15 +63,20 @@ def planned(state: State, *lost: NodeId) -> tuple[BalancerLayout, TargetFinder]:
     return plan_layout(state, state.services[BALANCER], finder), finder
 
 
-def certified(state: State, row_id: int, name: str) -> State:
-    """Return the state with a certificate for a name, which has signed itself."""
+def self_signed(name: str, serial: int = 1) -> tuple[str, bytes]:
+    """Return a certificate for a name and its key, both in PEM."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
     subject, day = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)]), datetime.timedelta(days=1)
-    builder = x509.CertificateBuilder(subject, subject, key.public_key(), row_id, now - day, now + day)
+    builder = x509.CertificateBuilder(subject, subject, key.public_key(), serial, now - day, now + day)
     cert = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), False).sign(key, hashes.SHA256())
     pem = serialization.Encoding.PEM
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return cert.public_bytes(pem).decode(), private
+
+
+def certified(state: State, row_id: int, name: str) -> State:
+    """Return the state with a certificate for a name, which has signed itself."""
+    text, private = self_signed(name, row_id)
     secret = seal_secret(KEY, private, certificate_purpose(name), Random(row_id))
-    text = cert.public_bytes(pem).decode()
     row = Certificate(id=row_id, uuid=name, created=0, environment_id=ENVIRONMENT, name=name, cert=text, secret=secret)
     return replace(state, certificates={**state.certificates, row_id: row})

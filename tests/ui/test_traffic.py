@@ -205,10 +205,11 @@ def test_domain_gets_options_and_keeps_its_users(page: Page, cluster: LightClust
         row.get_by_role("button", name="Edit").click()
         for label, text in inputs.items():
             page.get_by_label(label).fill(text)
+        page.get_by_label("Protocol of the containers").select_option("gRPC (h2c)")
         page.get_by_role("button", name="Save").click()
         expect(row).to_contain_text(shown)
     options = service_named(cluster, "nginx")["domainOptions"]["shop.test"]
-    assert (options.pop("basicAuth")[0][:8], options) == ("ann:$2b$", {"allow": ["192.0.2.0/24"]})
+    assert (options.pop("basicAuth")[0][:8], options) == ("ann:$2b$", {"allow": ["192.0.2.0/24"], "protocol": "h2c"})
 
 
 def test_service_without_containers_shows_those_that_its_selector_finds(page: Page, cluster: LightCluster) -> None:

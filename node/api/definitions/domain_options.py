@@ -1,6 +1,7 @@
 """The API fields `domains` and `domainOptions` of a service, which together describe its domains."""
 
 from collections.abc import Sequence
+from typing import get_args
 
 from node.api.calls.call import Call
 from node.api.calls.password_hashes import only_reads
@@ -9,6 +10,7 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.auth.passwords import hash_for_haproxy
 from node.http.server.errors import ApiError
 from node.model import Domain, LaunchConfig, Service, State
+from node.model.traffic import TargetProtocol
 from node.state.rules.domains import MAX_RANGES, MAX_USERS, route_of
 from node.state.traffic.certificates import certificates_by_name
 from node.state.traffic.domain_edits import inherit_options
@@ -40,6 +42,12 @@ DOMAIN_OPTIONS = Definition(
         ),
         "plainHttp": define(
             "boolean", CREATE | NULLABLE, description="whether port 80 serves the domain too, without a redirect"
+        ),
+        "protocol": define(
+            "enum",
+            CREATE | NULLABLE,
+            options=get_args(TargetProtocol),
+            description="what the containers speak; h2c is for gRPC, and certificates of https are not checked",
         ),
         "rateLimit": define("int", CREATE | NULLABLE, description="the requests per minute for each visitor and host"),
         "redirect": define("string", CREATE | NULLABLE, description="the host name to which requests are redirected"),

@@ -27,6 +27,9 @@ _OPTIONS = (
     click.option("--rate-limit", "rateLimit", type=int, metavar="N", help="Requests per minute for each visitor."),
     click.option("--redirect", metavar="NAME", help="Redirect to this host name."),
     click.option("--cert", "certificate", metavar="NAME", help="Serve this certificate of `node certificate ls`."),
+    click.option(
+        "--protocol", type=click.Choice(("http", "h2c", "https")), help="What the containers speak; gRPC: h2c."
+    ),
     click.option("--strip-prefix/--no-strip-prefix", "stripPrefix", default=None, help="Remove PATH from requests."),
     click.option("--plain-http/--no-plain-http", "plainHttp", default=None, help="Serve HTTP without a redirect."),
     click.option("--log-requests/--no-log-requests", "logRequests", default=None, help="Log in the balancer's log."),

@@ -153,7 +153,7 @@ def _port_of(router: Options, services: Mapping[str, Options], exposed: int | No
         raise ValueError("it does not name one of the services in these labels")
     options = services[named[0]] if named else {}
     if options.get("loadbalancer.server.scheme", "http") != "http":
-        raise ValueError("its containers do not speak plain HTTP")
+        raise ValueError("its containers do not speak plain HTTP; give the service a domain with the option `protocol`")
     port = options.get("loadbalancer.server.port", str(exposed))
     if not re.fullmatch("[0-9]{1,5}", port):
         raise ValueError("add the label traefik.http.services.NAME.loadbalancer.server.port, or expose one port")

@@ -42,6 +42,21 @@ def test_options_change_one_by_one_and_containers_stay(people: People, served: S
     assert (options_of(served), served.replica.state.containers) == (DomainOptions(rate_limit=9), containers)
 
 
+def test_protocol_is_set_by_files_and_flags_and_http_is_no_option(typed: Typed, served: Served, tmp_path: Path) -> None:
+    def up(protocol: str) -> int:
+        service = f"{{image: nginx, x-corral: {{domains: [{{domain: a.example, protocol: {protocol}}}]}}}}"
+        (file := tmp_path / "compose.yaml").write_text(f"services: {{web: {service}}}")
+        return typed("compose", "-p", "shop", "-f", str(file), "up", "-d").code
+
+    assert up("spdy") != 0
+    assert (up("h2c"), options_of(served).protocol) == (0, "h2c")
+    assert "protocol: h2c" in typed("compose", "-f", str(tmp_path / "compose.yaml"), "config").out
+    typed("domain", "update", "a.example", "--protocol", "https")
+    assert "protocol=https" in typed("domain", "ls").out
+    typed("domain", "update", "a.example", "--protocol", "http")
+    assert served.replica.state.services[1].domains[0].custom_options is None
+
+
 def test_hashes_reach_neither_a_reader_nor_the_audit_log(people: People, served: Served, config: Path) -> None:
     log_in(people, "root", config)
     people(*WEB)

@@ -91,6 +91,14 @@ _DELIVER_ONCE = """\
 
 Setting the type of service, even to its default, selects a separate pool of connections, and `close` keeps it empty.
 """
+_GRPC = "    acl may_repeat req.hdr(content-type) -i -m reg '^application/grpc($|[+;])'"
+"""Keeps gRPC out of `_RELAY`, which speaks HTTP/1.1. Its clients do not repeat a call that may have arrived."""
+_PROTOCOLS = {
+    "http": "",
+    "h2c": " proto h2",
+    "https": " ssl verify none alpn h2,http/1.1 sni req.hdr(host),field(1,:)",
+}
+"""The options of a server, by its protocol. Containers mostly have self-signed certificates, so none is checked."""
 _RELAY = """\
 backend to_relay_{port}
     mode http
@@ -156,7 +164,7 @@ def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyCo
 
 def server_arguments(server: ContainerServer) -> str:
     """Return a target's address and options, for both a `server` line and the runtime command `add server`."""
-    return f"{server.name} send-proxy" if server.send_proxy else server.name
+    return server.name + " send-proxy" * server.send_proxy + _PROTOCOLS[server.protocol]
 
 
 def _escape(text: str) -> str:
@@ -186,6 +194,7 @@ def _frontend(
         yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
         yield f"    http-request set-header X-Forwarded-Port {listener.port}"
         yield from edge.render_scheme(layout)
+        yield from (_GRPC,) if any(each.options.protocol != "http" for each in layout.backends) else ()
         yield _DELIVER_ONCE
     # At a low limit, clients would take all connections and wait for the relay. A stopping process has closed it.
     if listener.is_http and "maxconn" not in layout.custom_global:
@@ -258,7 +267,9 @@ def _backend(backend: Backend, layout: BalancerLayout, maps: dict[str, str]) -> 
         yield f"    cookie {_cookie(layout.stickiness)} dynamic"
         yield f"    dynamic-cookie-key {layout.cookie_key}"
     yield from _http_check(backend.external)
-    yield from (_external(server) for server in backend.external if _is_reachable(server))
+    yield from (
+        _external(server) + _PROTOCOLS[backend.options.protocol] for server in backend.external if _is_reachable(server)
+    )
 
 
 def _cookie(policy: Stickiness) -> str:

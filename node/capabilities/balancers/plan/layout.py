@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from dns.zone import NAMESERVER_ADDRESS
 from node.capabilities.balancers.plan.targets import (
     BalancerTargets,
+    ContainerServer,
     ExternalServer,
     TargetFinder,
     TargetSource,
@@ -162,12 +163,17 @@ def _with_api(layout: BalancerLayout, name: str) -> BalancerLayout:
 
 def plan_targets(layout: BalancerLayout, finder: TargetFinder) -> BalancerTargets:
     """Return the containers that each backend should forward to now; `layout` may be older than `finder`'s state."""
-    servers = share_servers([finder.container_servers(each.sources) for each in layout.backends])
+    servers = share_servers([_servers_of(each, finder) for each in layout.backends])
     return BalancerTargets(
         {each.name: found for each, found in zip(layout.backends, servers, strict=True)},
         frozenset(backend.name for backend in layout.backends if backend.is_http and layout.stickiness is not None),
         finder.lost_addresses,
     )
+
+
+def _servers_of(backend: Backend, finder: TargetFinder) -> Iterator[ContainerServer]:
+    servers, protocol = finder.container_servers(backend.sources), backend.options.protocol
+    return servers if protocol == "http" else (replace(each, protocol=protocol) for each in servers)
 
 
 def digest_of(value: object) -> str:
@@ -246,7 +252,8 @@ def _with_options(
         elif others or find_domain_fault(domain):
             yield replace(route, backend=CLOSED)
         else:
-            name = f"http_{digest_of(route)}"
+            # A server cannot change its protocol while HAProxy runs, so another protocol is another backend.
+            name = f"{domain.options.protocol}_{digest_of(route)}"
             sources = () if domain.options.redirect else backends[route.backend].sources
             backends[name] = Backend(name, True, sources, domain=domain, guarded_paths=neighbours)
             yield replace(route, backend=name)

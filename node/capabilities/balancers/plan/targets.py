@@ -12,6 +12,7 @@ import msgspec
 
 from dns.zone import is_address
 from node.model import Container, HealthCheck, Service, State
+from node.model.traffic import TargetProtocol
 from node.plan.host.names import address_of, serving_containers
 from node.state.service_states import STATE_TRAITS
 from node.state.traffic.selectors import select
@@ -44,6 +45,7 @@ class ContainerServer(msgspec.Struct, frozen=True):
     send_proxy: bool = False
     service_id: int = 0
     container_id: int = 0
+    protocol: TargetProtocol = "http"
 
     @property
     def name(self) -> str:

@@ -815,6 +815,7 @@ export interface DomainOptions extends Resource {
   readonly logRequests: boolean | null;
   readonly newUser: string | null;
   readonly plainHttp: boolean | null;
+  readonly protocol: "http" | "h2c" | "https" | null;
   readonly rateLimit: number | null;
   readonly redirect: string | null;
   readonly stripPrefix: boolean | null;

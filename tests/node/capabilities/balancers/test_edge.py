@@ -2,7 +2,9 @@
 
 import re
 import ssl
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,8 +16,9 @@ from node.capabilities.domains.acme.internet import AcmeNetwork
 from node.model import Domain, DomainIssuer, DomainOptions, State
 from node.state.traffic.certificates import domain_names
 from node.state.traffic.proxies import visitor_address
-from tests.fakes.balancers import balancing, certified, serving
-from tests.node.capabilities.balancers.test_haproxy import PROGRAM, A, Rig, program as program, rigged, with_domains
+from scripts.lightlib.cluster import free_port
+from tests.fakes.balancers import balancing, certified, self_signed, serving
+from tests.node.capabilities.balancers.test_haproxy import PROGRAM, A, B, Rig, program as program, rigged, with_domains
 from tests.node.capabilities.domains.acme.test_internet import resolve_to, serving as answering
 
 pytestmark = [pytest.mark.tier(2), pytest.mark.skipif(not PROGRAM, reason="needs haproxy")]
@@ -226,3 +229,57 @@ async def test_open_route_takes_no_request_that_may_mean_a_guarded_one(more: tup
         hosts = {"b.w.test:80": 200, "a.w.test": 403} | dict.fromkeys(("%61.w.test", "x@a.w.test", "x, a.w.test"), 400)
         requests = (("http://a.test", "-H", f"Host: {each}", *more) for each in hosts)
         assert await statuses(rig, STRANGER, *requests) == [*hosts.values()]
+
+
+def h2_frame(kind: int, flags: int, stream: bytes, payload: bytes = b"") -> bytes:
+    return len(payload).to_bytes(3) + bytes((kind, flags)) + stream + payload
+
+
+async def serve_grpc(stream: trio.abc.Stream) -> None:
+    """Speak just enough HTTP/2 to answer each call with a message and the trailer `grpc-status: 0`."""
+    data, headers, settings, end_stream, end_headers = 0, 1, 4, 1, 4
+    held, preface = b"", len(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+    with suppress(trio.BrokenResourceError):
+        await stream.send_all(h2_frame(settings, 0, bytes(4)) + h2_frame(settings, 1, bytes(4)))
+        async for piece in stream:
+            held += piece
+            while len(held) >= preface + 9 and len(held) >= (end := preface + 9 + int.from_bytes(held[preface:][:3])):
+                frame, held, preface = held[preface:end], held[end:], 0
+                if frame[3] in (data, headers) and frame[4] & end_stream:
+                    await stream.send_all(
+                        h2_frame(headers, end_headers, frame[5:9], b"\x88")  # The status 200, from HPACK's table.
+                        + h2_frame(data, 0, frame[5:9], b"pong")
+                        + h2_frame(headers, end_headers | end_stream, frame[5:9], b"\x00\x0bgrpc-status\x010")
+                    )
+
+
+@pytest.mark.parametrize(("protocol", "alpn"), [("h2c", ""), ("https", "h2"), ("https", "http/1.1")])
+async def test_domain_reaches_containers_that_speak_another_protocol(
+    protocol: str, alpn: str, program: str, tmp_path: Path
+) -> None:
+    cert, key = self_signed("other.test")
+    (pem := tmp_path / "own.pem").write_bytes(cert.encode() + key)
+    context, names = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), set[str | None]()
+    context.load_cert_chain(pem)
+    context.set_alpn_protocols([alpn or "h2"])
+    context.sni_callback = lambda socket, name, context: names.add(name)
+
+    async def serve(plain: trio.SocketStream) -> None:
+        stream: Any = trio.SSLStream(plain, context, server_side=True, https_compatible=True) if alpn else plain
+        await (rig.serve("pong", stream) if alpn == "http/1.1" else serve_grpc(stream))
+
+    async with rigged(program) as rig:
+        rig.target_port = free_port("0.0.0.0")
+        for address in (A, B):
+            await rig.nursery.start(partial(trio.serve_tcp, serve, rig.target_port, host=address))
+        await rig.start(site(rig))
+        assert await statuses(rig, STRANGER, ("https://a.test",)) != [200]
+        await rig.follow(state := site(rig, protocol=protocol))
+        call = ("https://a.test/shop.Cart/Add", *POST, "-H", "content-type: application/grpc")
+        # The second container comes by the runtime API, which needs the protocol too.
+        for now in (state, serving(state, 1, B, domains=state.services[1].domains)):
+            await rig.follow(now)
+            got = await curl(rig, STRANGER, call, ("https://a.test",), ("https://a.test", *POST))
+            assert (got.count("pong"), got.count("<200>")) == (3, 3)
+            assert ("grpc-status: 0" in got.partition("<200>")[0]) == (alpn != "http/1.1")
+        assert names == ({"a.test"} if alpn else set())

@@ -6,7 +6,7 @@ import type { Domain, Service } from "../../api/types.ts";
 import { entriesOf } from "../../launch/reach.tsx";
 import { Ask } from "../../parts/dialog.tsx";
 import { TextField } from "../../parts/form.tsx";
-import { Flag, Lines } from "../../parts/inputs.tsx";
+import { Choice, Flag, Lines } from "../../parts/inputs.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 
@@ -25,6 +25,7 @@ export const optionWords = speak(
     stripPrefix: "Strip the path",
     plainHttp: "Serve plain HTTP too",
     logRequests: "Log requests",
+    protocol: "Protocol of the containers",
   },
   {
     options: "选项",
@@ -40,9 +41,15 @@ export const optionWords = speak(
     stripPrefix: "去掉路径前缀",
     plainHttp: "同时提供 HTTP",
     logRequests: "记录请求",
+    protocol: "容器使用的协议",
   },
 );
 const words = optionWords;
+const PROTOCOLS = [
+  { value: "", label: "HTTP" },
+  { value: "h2c", label: "gRPC (h2c)" },
+  { value: "https", label: "HTTPS" },
+];
 
 export function EditDomainOptions({ row, service, onClose }: { row: Domain; service: Service; onClose: () => void }) {
   const key = row.name + (row.path ?? "");
@@ -55,6 +62,7 @@ export function EditDomainOptions({ row, service, onClose }: { row: Domain; serv
     rateLimit: String(old?.rateLimit ?? ""),
     redirect: old?.redirect ?? "",
     certificate: old?.certificate ?? "",
+    protocol: String(old?.protocol ?? ""),
     stripPrefix: old?.stripPrefix ?? false,
     plainHttp: old?.plainHttp ?? false,
     logRequests: old?.logRequests ?? false,
@@ -91,6 +99,7 @@ export function EditDomainOptions({ row, service, onClose }: { row: Domain; serv
       <TextField {...input("rateLimit")} type="number" />
       <TextField {...input("redirect")} placeholder={common.example("example.com")} />
       <TextField {...input("certificate")} />
+      <Choice {...input("protocol")} options={PROTOCOLS} />
       {row.path && <Flag {...input("stripPrefix")} />}
       <Flag {...input("plainHttp")} />
       <Flag {...input("logRequests")} />
