@@ -105,7 +105,8 @@ class TestDockerStreams(StreamsContract):
         self, engine: StreamingEngine, image: str, tmp_path: Path, count: int
     ) -> None:
         scene, spec = await LogScene().run(), self.spec(image)
-        row = scene.replica.state.containers[await scene.add(1)]
+        number = await scene.add(1)
+        row = scene.replica.state.containers[number]
         made = await engine.create(replace(spec, launch=replace(spec.launch, command=("seq", str(count)))))
         await engine.start(made)
         with trio.fail_after(PATIENCE):
@@ -119,7 +120,7 @@ class TestDockerStreams(StreamsContract):
         await engine.remove(made)
         folder = LogFolder(tmp_path)
         lines = [each.line.line for each in folder.search(folder.load(), ReadKeptLogs(row.environment_id)) if each]
-        written = [b"%d" % number for number in range(1, count + 1)]
+        written = [b"%d" % each for each in range(1, count + 1)]
         assert (lines[:EDGE_LINES], lines[-EDGE_LINES:]) == (written[:EDGE_LINES], written[-EDGE_LINES:])
         assert (GAP_NOTICE in lines) == (count > MAX_LINES)
 
