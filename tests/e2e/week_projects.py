@@ -131,7 +131,7 @@ services:
 volumes: {html: {}, db: {}}
 """
 
-WORDPRESS_CLI = """<?php // Stands in for wp-cli, which Debian does not have: it loads the site, and changes its options.
+WORDPRESS_CLI = """<?php // Stands in for wp-cli, which Debian lacks: it loads the site, and changes its options.
 define('WP_INSTALLING', $argv[1] == 'install');
 $_SERVER['HTTP_HOST'] = 'site';
 function wp_mail() { return true; }

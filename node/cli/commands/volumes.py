@@ -92,7 +92,9 @@ def bind(session: ApiSession, volume: str, host: str, empty: bool) -> None:
     session.note(clean(f"{volume} is bound to {found.row['name']}"))
 
 
-@command.command("rename", examples=("node volume rename shop_db shop_postgres",))
+@command.command(
+    "rename", examples=("node volume rename shop_db shop_postgres", "node volume rename h1:uploads shop_uploads")
+)
 @click.argument("volume")
 @click.argument("name")
 @connection_options()
