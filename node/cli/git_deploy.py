@@ -75,7 +75,7 @@ class Extractor:
 
     def _write(self, git: Git, commit_id: str, url: str, parent: Path, levels: int) -> Path:
         """Write a checkout with at most `levels` of folders into `parent`, and return it."""
-        links = re.findall(rb"(?:^|\0)160000 commit (\w+)[^\t\0]*\t([^\0]*)", self._list(git, commit_id, levels))
+        links = re.findall(rb"(?:^|\0)160000 commit (\w++) [^\t\0]*+\t([^\0]*)", self._list(git, commit_id, levels))
         urls, checkouts = _read_gitmodules(git, commit_id) if links else {}, {}
         for pinned, path in ((found.decode(), os.fsdecode(path)) for found, path in links):
             try:
