@@ -46,7 +46,7 @@ from node.peers.datagrams import Datagrams, UdpDatagrams
 from node.peers.invalid_input import InvalidInputLog
 from node.peers.link import Link, LinkHooks
 from node.peers.reachability import is_host_reachable
-from node.ports import Offload, StreamingEngine, VolumeFiles
+from node.ports import Offload, StreamingEngine
 from node.runtime.errors import CannotRunError
 from node.runtime.failpoints import entries_per_snapshot
 from node.runtime.supervisor import Supervisor
@@ -54,6 +54,7 @@ from node.store.identity import DataFolder, Identity
 from node.store.lasting import open_persistent_buffer
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
+from node.volume_ports import VolumeFiles
 from protocol.join import Endpoint
 from protocol.raft.vocabulary import DEFAULT_LIMITS, Limits, Timing
 from protocol.swim.timing import SwimTiming

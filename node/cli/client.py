@@ -72,6 +72,12 @@ class ApiFailure(CliError):
         super().__init__(what, body.get("detail") or self.code, try_)
 
 
+class UnconfirmedChange(ApiFailure):
+    """The API cannot tell whether a change has happened."""
+
+    exit_code = ContactLost.exit_code
+
+
 def tls_context(target: Target) -> ssl.SSLContext:
     """Return the SSL context that verifies a server's certificate.
 
@@ -289,9 +295,7 @@ def failure_of(method: str, status: int, found: Mapping[str, Any], target: Targe
         return ApiFailure(status, found, what, try_)
     is_unavailable = status == 503 or (status in _UNAVAILABLE_STATUSES and "code" not in found)  # A proxy has no code.
     if is_unavailable and _may_have_happened(method, found):
-        failure = ApiFailure(status, found, "the cluster did not confirm the change in time", _CHECK_OUTCOME)
-        failure.exit_code = ContactLost.exit_code
-        return failure
+        return UnconfirmedChange(status, found, "the cluster did not confirm the change in time", _CHECK_OUTCOME)
     if found.get("reason") == "LoginProviderDown":
         try_ = "an administrator finds the reason in the log of that host"
         return ApiFailure(status, found, "the login provider cannot be asked", try_)

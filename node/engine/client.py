@@ -25,7 +25,7 @@ NEWEST_API = "1.45"
 """The newest version of the Engine API that Corral asks for. Later ones remove fields from responses."""
 
 
-class _Client(docker.APIClient):
+class _DockerClient(docker.APIClient):
     def create_container_config(self, *args: Any, **named: Any) -> Any:
         """Pass a health check on as it is: the library would drop its `StartInterval`."""
         given = signature(ContainerConfig).bind(self.api_version, *args, **named).arguments
@@ -55,7 +55,7 @@ def _parts(version: str) -> tuple[int, ...]:
 
 def new_client(url: str, timeout: int = CALL_TIMEOUT) -> docker.APIClient:
     """Return a client that speaks the version that `choose_api` picks for the engine at `url`."""
-    return _Client(base_url=url, version=choose_api(fetch_version(url, timeout)), timeout=timeout)
+    return _DockerClient(base_url=url, version=choose_api(fetch_version(url, timeout)), timeout=timeout)
 
 
 @contextmanager

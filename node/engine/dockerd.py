@@ -79,10 +79,10 @@ from node.ports import (
     SecretFiles,
     StackClient,
     UsageCounters,
-    VolumeCopier,
 )
 from node.runtime.error_groups import first_error
 from node.store.files import write_private
+from node.volume_ports import VolumeCopier
 lazy from node.engine.rsync import RsyncCopier
 lazy from node.engine.stacks import DockerStacks
 

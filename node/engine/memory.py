@@ -49,12 +49,12 @@ from node.ports import (
     SecretFiles,
     StackClient,
     UsageCounters,
-    VolumeCopier,
     address_taken_message,
 )
 from node.state.jobs import runs_once
 from node.state.resources.slot_volumes import limit_anonymous_volumes, untracked_volume_error
 from node.state.resources.volumes import is_folder, mounts_with_targets
+from node.volume_ports import VolumeCopier
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80

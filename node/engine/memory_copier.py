@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 import msgspec
 
-from node.ports import CopyPass, EngineError, EngineVolume
+from node.ports import EngineError, EngineVolume
+from node.volume_ports import CopyPass
 
 
 @dataclass(slots=True, eq=False)

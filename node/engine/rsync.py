@@ -23,8 +23,9 @@ from node.engine.own_containers import ROLE_LABEL
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE
 from node.plan.host.spec import CLUSTER_LABEL
-from node.ports import CopyPass, EngineError
+from node.ports import EngineError
 from node.runtime.untrusted_files import read_head
+from node.volume_ports import CopyPass
 lazy from node.engine.own_containers import inspect_self
 
 MOVE_LABEL = "io.corral.move"

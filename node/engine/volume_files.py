@@ -17,8 +17,9 @@ from node.engine.client import DEFAULT_URL, open_docker
 from node.engine.processes import abort_starting_execs
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE, on_host
-from node.ports import EngineError, MountingContainer
+from node.ports import EngineError
 from node.state.resources.volumes import is_folder, overlap, read_mounts
+from node.volume_ports import MountingContainer
 
 DEADLOCK_TIMEOUT = 1.0
 """Seconds after which the inspection of a paused container is taken to wait for a frozen exec."""

@@ -34,9 +34,7 @@ from node.plan.host.agent import (
     HostPlan,
     host_steps,
     pick_own,
-    plan_ended,
     plan_fenced,
-    running_ids,
     runs_leftovers,
     split_report,
     without_holds,
@@ -70,6 +68,7 @@ from node.plan.host.agent_steps import (
     stop_timeout_of,
 )
 from node.plan.host.interrupted import CleanExit, unreported_exits, with_verdicts
+from node.plan.host.unseen_ends import plan_ended, running_ids
 from node.ports import Engine, EngineContainer, EngineError, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
@@ -167,8 +166,7 @@ class Agent:
         self._errors = ErrorLog(log)
         self._is_leaving: bool = False
         self._started_at = inf
-        self._has_caught_up = False
-        self._returned_at: int | None = None
+        self._has_caught_up, self._returned_at = False, 0
         self._report_again_at = 0.0
         self._pulls: dict[str, trio.CancelScope] = {}
         """Running pulls, by the key of their container."""
@@ -328,7 +326,7 @@ class Agent:
         is_current = self._consensus.is_current
         has_caught_up = self._may_start_containers(state)
         may_run = (self._ready is None or self._ready.is_set()) and has_caught_up
-        self._returned_at = self._returned_at or (now if may_run else None)
+        self._returned_at = self._returned_at or (now if may_run else 0)
         containers = await self._judge_exits(state, containers)
         plan = await in_slices(
             host_steps(
@@ -342,7 +340,7 @@ class Agent:
                 host_search=self._host_search(),
                 problems=self._balancers.problems() if self._balancers else None,
                 quiesced=quiesced,
-                returned_at=self._returned_at,
+                returned_at=self._returned_at or None,
             )
         )
         self._errors.note(plan.failures)

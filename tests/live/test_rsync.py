@@ -12,7 +12,8 @@ import trio
 
 from node.engine.dockerd import DockerEngine
 from node.engine.leftovers import find_in_engine, remove_from_engine
-from node.ports import CopyPass, EngineError
+from node.ports import EngineError
+from node.volume_ports import CopyPass
 from scripts.lablib import Lab
 from tests.labs import own_lab
 from tests.live.engine_lab import close

@@ -22,11 +22,12 @@ from node.peers.stream_ends import MemoryStreamEnd, StreamClosed, memory_stream
 from node.peers.stream_messages import Ended
 from node.peers.streams import StreamFailed
 from node.plan.leader.rounds import ClusterView, Planner
-from node.ports import CopyPass, EngineError, Unavailable
+from node.ports import EngineError, Unavailable
 from node.runtime.error_groups import first_error
 from node.state import apply
 from node.state.resources.migration_groups import migration_groups_on
 from node.state.tables.volume_moves import open_moves
+from node.volume_ports import CopyPass
 from tests.fakes.states import grown, launch, node_id, searches, with_service, with_stack
 from tests.sim.cluster import run_seeded
 

@@ -54,7 +54,7 @@ from node.plan.host.start_order import POLL_MS, StartOrder
 from node.plan.host.stop_delays import StopDelays
 from node.plan.host.twins import Twins, TwinWait
 from node.plan.leader.builder import MAX_MESSAGE, Failure
-from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
+from node.ports import NO_PROGRAM, EngineContainer
 from node.state.jobs import awaits_attach, has_ended, is_job, runs_once, should_restart
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.state.resources.slot_volumes import UNTRACKED_VOLUME_WARNING, limit_anonymous_volumes
@@ -83,7 +83,6 @@ TWIN_POLL_MS = 3_000
 """How often a container that waits for a twin is planned again: changes on other hosts do not wake the agent."""
 MAX_OBSERVATIONS = 128
 """Maximum number of container statuses in one report to the leader."""
-ENDED_UNSEEN = "ended while Docker did not answer"
 VANISHED = "was deleted in Docker while it ran"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
 _FOR_ALL_HOSTS = frozenset(
@@ -197,9 +196,7 @@ def host_steps(
                 step = _with_balancer(_with_secrets(step, row, there, attempt, secrets), row, state)
                 step = _with_recreation(step, row, there, state)
                 step = _with_login(step, row, state, host, actions)
-                if isinstance(step, Create):
-                    spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
-                    step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
+                step = _with_predecessor(_with_details(step, row, state, shared, host_search), row, rows, known)
                 slots.note(row, actions.take(stop_delays.delay(_with_data_checks(step, row, state, mounts), row, now)))
             seen = _with_awaited(_status_of(state, host, row, there, attempt, problems or {}), awaited)
             seen = _with_twin_error(_with_quiesce_reason(seen, quiesced or {}), twin_wait)
@@ -278,30 +275,6 @@ def without_holds(state: State, host_id: int, owners: Collection[str]) -> State:
     host = state.hosts[host_id]
     host = msgspec.structs.replace(host, holds=tuple(each for each in host.holds if each.owner not in owners))
     return msgspec.structs.replace(state, hosts=state.hosts | {host_id: host})
-
-
-def running_ids(state: State, host_id: int) -> frozenset[str]:
-    """Return the engine's ids of the containers that run on a host as far as the state knows."""
-    return frozenset(
-        row.seen.external_id
-        for row in state.containers.values()
-        if row.host_id == host_id and row.seen.status == "running" and row.seen.external_id and row.removed is None
-    )
-
-
-def plan_ended(state: State, host_id: int, ended: Collection[str], memory: AgentMemory) -> tuple[Observation, ...]:
-    """Return `exited` reports for containers that ended while Docker was not answering.
-
-    `ended` holds their Docker ids. The reports have no exit code, which only Docker could supply.
-    """
-    found: list[Observation] = []
-    for row in state.containers.values():
-        if row.host_id != host_id or row.removed is not None or row.seen.status != "running":
-            continue
-        seen = msgspec.structs.replace(row.seen, status="exited", message=ENDED_UNSEEN)
-        if row.seen.external_id in ended and memory.reported.get(row.id) != seen:
-            found.append(Observation(container_id=row.id, seen=seen))
-    return tuple(found)
 
 
 def split_report(observations: Sequence[Observation]) -> Iterator[tuple[Observation, ...]]:
@@ -573,14 +546,27 @@ def _deleted_job(state: State, row: Container, there: EngineContainer | None) ->
 
 
 def _with_details(
-    spec: ContainerSpec, row: Container, state: State, shared: SharedNamespaces | None, host_search: tuple[str, ...]
-) -> ContainerSpec:
-    """Return the container with what it has of others, and the search domains of its host."""
-    if shared is not None:
-        spec = with_shared_namespaces(spec, shared)
-    if spec.resolv_conf is None:
-        return spec
-    return msgspec.structs.replace(spec, resolv_conf=resolv_conf_of(row, state, host_search))
+    step: AnyAction | _Wait | None,
+    row: Container,
+    state: State,
+    shared: SharedNamespaces | None,
+    host_search: tuple[str, ...],
+) -> AnyAction | _Wait | None:
+    """Give a new container what it has of others, and the search domains of its host."""
+    if not isinstance(step, Create):
+        return step
+    spec = step.spec if shared is None else with_shared_namespaces(step.spec, shared)
+    if spec.resolv_conf is not None:
+        spec = msgspec.structs.replace(spec, resolv_conf=resolv_conf_of(row, state, host_search))
+    return replace(step, spec=spec)
+
+
+def _with_predecessor(
+    step: AnyAction | _Wait | None, row: Container, rows: Mapping[str, Container], known: Mapping[str, EngineContainer]
+) -> AnyAction | _Wait | None:
+    if not isinstance(step, Create):
+        return step
+    return replace(step, spec=msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known)))
 
 
 def _with_secrets(

@@ -128,15 +128,9 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
 
 def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     command = _for_kind(row, command)
-    check_pace(row, command)
-    _check_times(command)
     sidekicks = _upgraded_sidekicks(row, command.sidekicks)
-    if KINDS[row.kind].has_containers:
-        _check_configs(txn, row, command.launch, sidekicks)
-    check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
     upgraded = msgspec.structs.replace(row, launch=command.launch, sidekicks=sidekicks)
-    stack = txn.table(Stack)[row.stack_id].name
-    check_writers(upgraded, shared_folders(txn.settings), stack=stack, field="launchConfig")
+    _check_upgrade(txn, row, upgraded, command)
     _keep_data(txn, row, upgraded, command.abandon_data)
     if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
@@ -187,6 +181,16 @@ def _upgrade(txn: Txn, row: Service, command: UpgradeService) -> Done:
     )
     txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
     return done
+
+
+def _check_upgrade(txn: Txn, row: Service, upgraded: Service, command: UpgradeService) -> None:
+    check_pace(row, command)
+    _check_times(command)
+    if KINDS[row.kind].has_containers:
+        _check_configs(txn, row, upgraded.launch, upgraded.sidekicks)
+    check_scheduled_job(msgspec.structs.replace(row, launch=command.launch))
+    stack = txn.table(Stack)[row.stack_id].name
+    check_writers(upgraded, shared_folders(txn.settings), stack=stack, field="launchConfig")
 
 
 def _check_configs(txn: Txn, row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...]) -> None:

@@ -16,8 +16,8 @@ from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import CATCH_UP_WITH_LEADER, Agent
 from node.model import ContainerStatus, Sidekick
-from node.plan.host.agent import ENDED_UNSEEN
 from node.plan.host.interrupted import INTERRUPTED, STOPPED
+from node.plan.host.unseen_ends import ENDED_UNSEEN
 from node.ports import EngineError
 from node.state.jobs import START_ONCE
 from tests.fakes.replica import FakeReplica

@@ -37,11 +37,12 @@ from node.capabilities.volumes.plan.snapshots import TAG, read_tags, tag_of, unc
 from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import LIVE_WARNING, LOCKED, REPLACING
 from node.plan.host.missing_data import required_on_host
-from node.ports import EngineError, Offload, StreamingEngine, Unavailable, VolumeFiles
+from node.ports import EngineError, Offload, StreamingEngine, Unavailable
 from node.runtime.slices import in_slices
 from node.sizes import render_size
 from node.state.resources.volumes import is_folder
 from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
+from node.volume_ports import VolumeFiles
 
 COPY_TIMEOUT = 24 * 3600.0
 HELD_TIMEOUT = 3600.0

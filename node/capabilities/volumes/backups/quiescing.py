@@ -18,9 +18,10 @@ from node.capabilities.volumes.plan.backups import has_not_been_healthy, uses_an
 from node.model import BackupMode, Container, State
 from node.model.containers import QuiesceReason
 from node.plan.host.agent_steps import Quiescence, stop_timeout_of
-from node.ports import Engine, EngineContainer, EngineError, Offload, VolumeFiles
+from node.ports import Engine, EngineContainer, EngineError, Offload
 from node.state.resources.inherited_mounts import InheritedMounts
 from node.store.files import write_private
+from node.volume_ports import VolumeFiles
 
 RELEASE_TIMEOUT = 10.0
 """Seconds allowed for resuming containers, even on cancellation; the remaining ones stay recorded in the file."""

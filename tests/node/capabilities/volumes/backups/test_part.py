@@ -34,8 +34,9 @@ from node.model import VolumeTask
 from node.model.volume_backups import LOCKED
 from node.plan.host.spec import render_spec
 from node.plan.leader.rounds import ClusterView
-from node.ports import OUT, EngineContainer, EngineError, EngineVolume, MountingContainer
+from node.ports import OUT, EngineContainer, EngineError, EngineVolume
 from node.runtime.processes import open_program
+from node.volume_ports import MountingContainer
 from tests.fakes.forged_snapshots import write_snapshot
 from tests.fakes.planning import plan
 from tests.fakes.replica import FakeReplica
