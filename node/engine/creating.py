@@ -152,7 +152,7 @@ def _health_check(client: docker.APIClient, spec: ContainerSpec, image: Mapping[
     given = {name: value for name, value in check.items() if value}
     if version_lt(client.api_version, START_INTERVAL_API):
         given.pop("StartInterval", None)
-    elif database_kind(launch.image) is None:
+    elif database_kind(launch.image) is None and not image.get("Volumes"):
         given |= early_checks((image.get("Healthcheck") or {}) | given)
     return {"healthcheck": given} if given else {}
 
@@ -161,7 +161,8 @@ def early_checks(check: Mapping[str, Any]) -> dict[str, int]:
     """Return the settings with which Docker notices at once that a starting container has become healthy.
 
     Without a start period the first check would come after one interval, so failures before that must not count.
-    This is not for databases, whose usual checks also pass for the temporary server of their first start.
+    This is not for databases or other images with a VOLUME, whose checks may pass for the temporary server of a
+    first start.
     """
     test = " ".join(check.get("Test") or ["NONE"])
     if test == "NONE" or check.get("StartInterval") or any(each in test for each in _DATABASE_CLIENTS):

@@ -480,7 +480,9 @@ def test_host_that_is_down_is_not_taken_for_one_without_the_data(cluster: Cluste
         adopt = f"cd /run/other; {docker_compose} -p half create; node compose -p half up -d --adopt --here"
         assert "on h2, which is down" in shell(cluster, "h1", f"{adopt} 2>&1 && exit 1; true").stdout
         label = "node host label h2 corral.data-search"
+        cluster.node("h1", "service", "stop", "away/db")  # The label would end its wait.
         shell(cluster, "h1", f"{label}=optional; {adopt} --plan; {label}-")
+        cluster.node("h1", "service", "start", "away/db", "--no-wait")
     finally:
         cluster.node("h1", "host", "activate", "h2", "--no-wait")
         cluster.start("h2")

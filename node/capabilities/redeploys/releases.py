@@ -3,8 +3,8 @@
 Pure. All times are taken from the state, so a change of leader does not matter. Only the services that the release has
 changed are judged, and an unrelated failure does not undo a fix. The progress deadline follows Nomad's deployments.
 
-A crash fails the release. Only if another of its services was down at the time does the container get another chance,
-since many programs exit until their database is up. It must then outlast the run that crashed.
+A crash fails the release, with two exceptions: many programs exit until their database is up, and of several that
+migrate a database as they start, all but one may fail once. The container must then outlast the run that crashed.
 """
 
 from collections.abc import Iterator, Sequence
@@ -98,10 +98,13 @@ def _crashed(view: StackView, release: Release, services: Sequence[Service]) -> 
 
 
 def _find_crash(view: StackView, release: Release, watched: Sequence[Service]) -> _Failure | None:
-    """Find a crash that no other service excuses: none has had a gap."""
+    """Find a crash that nothing excuses: no other service has had a gap, and it has lost no race."""
     with_gap = {row.id for row in watched if row.upgrade is None or not row.upgrade.start_first}
+    new = (row for each in watched for row in view.present(each) if row.created >= release.began)
+    winners = {row.build for row in new if row.crash is None}
     for row, crash in _crashed(view, release, watched):
-        if with_gap <= {row.service_id}:
+        is_first = _unrequested_starts(row) <= (1 if row.seen.status == "exited" else 2)
+        if with_gap <= {row.service_id} and not (is_first and row.build in winners):
             return _crash_failure(row, crash.exit_code)
     return None
 
@@ -113,7 +116,8 @@ def _crash_failure(row: Container, exit_code: int) -> _Failure:
 
 def _describe_early_crashes(view: StackView, release: Release, watched: Sequence[Service]) -> str:
     names = abbreviate([row.title for row, _ in _crashed(view, release, watched)], MAX_NAMED)
-    return names and f"{names} crashed until the other services were up: name those in `depends_on`"
+    advice = "order them with `depends_on`, or with `deploy.update_config.parallelism: 1`"
+    return names and f"{names} crashed while others were starting, and then kept running: {advice}"
 
 
 def _describe_old_files(view: StackView, services: Sequence[Service]) -> str:

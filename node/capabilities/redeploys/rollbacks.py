@@ -48,10 +48,14 @@ from node.state.rules.domains import route_of
 from node.state.rules.kept_data import abandoned_data, lacking_consent, unwritten_sources, volumes_in_use
 from node.state.rules.single_writer import is_sole_writer, write_same_data
 from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
+from node.state.tables.health import container_health
 from node.state.tables.releases import SETTINGS, differing_fields, services_of, snapshot_service
 from node.state.tables.secret_files import secrets_by_name
 from node.state.traffic.domains import lifted_restrictions
 from node.state.units import launches_of
+
+START_MS = 30_000
+"""For how long a container without a health check counts as starting."""
 
 
 @dataclass(frozen=True)
@@ -196,7 +200,7 @@ def plan_rollback(
             added.append(row)
         elif plan.asks_consent(
             row.name,
-            "" if downgrades else _why_data_forbids(view, row, released, later_writes),
+            "" if downgrades else _why_data_forbids(view, row, released, later_writes, is_automatic=only is not None),
             _lost_data(view, row, released, given_up, is_automatic=only is not None),
         ):
             continue
@@ -319,7 +323,7 @@ def _writes_since(view: StackView, target: Release) -> dict[DataUse, str]:
     """Return the uses of data that may have begun after `target`, each with the name of its service."""
     numbers, found = {each.id: each.version for each in target.services}, dict[DataUse, str]()
     for row in view.services.values():
-        if row.state == "inactive" and (row.since or 0) <= target.progressed_at:
+        if row.id in view.unwritten or (row.state == "inactive" and (row.since or 0) <= target.progressed_at):
             continue
         before = version_numbered(row, numbers[row.id]) if row.id in numbers else None
         uses = {use for each in _versions_since(view, row, numbers.get(row.id)) for use in _writes_of(each)}
@@ -348,13 +352,18 @@ def _index_by_source(uses: Mapping[DataUse, str]) -> DataUsers:
     return index
 
 
-def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, later: DataUsers) -> str:
-    """Say why a service needs consent to return to `released`, given the `later` uses of data; else empty."""
+def _why_data_forbids(
+    view: StackView, row: Service, released: ReleasedService, later: DataUsers, *, is_automatic: bool
+) -> str:
+    """Say why a service needs consent to return to `released`, given the `later` uses of data; else empty.
+
+    After a failure, only a sole writer does: the versions of other services have used their data side by side anyway.
+    """
     versions = (row, version_numbered(row, released.version) or row)
     configs = (replace(row, launch=each.launch, sidekicks=each.sidekicks) for each in versions)
-    if row.id in view.unwritten or not any(is_sole_writer(each, _anonymous_paths(view, row)) for each in configs):
+    if is_automatic and not any(is_sole_writer(each, _anonymous_paths(view, row)) for each in configs):
         return ""
-    if _has_used_data(view, row, released):
+    if row.id not in view.unwritten and _has_used_data(view, row, released):
         return "keeps its new image, which has started on its data"
     # An image that is meant to run at present does not return to the data.
     running = (each.build for each in view.containers[row.id] if each.desired == "running")
@@ -368,18 +377,23 @@ def _why_data_forbids(view: StackView, row: Service, released: ReleasedService, 
     return ""
 
 
-def write_queries(view: StackView, row: Service, target: Release) -> list[WriteQuery]:
-    """Return what the hosts must deny to prove that a service's data is as `target` has left it; empty if they cannot.
+def _is_about_to_write(view: StackView, row: Container) -> bool:
+    """Whether a container runs a database, or may yet convert its data as it starts, so that no answer would hold."""
+    is_young = view.state.last_at - (row.since or 0) < START_MS
+    health = container_health(row)
+    is_starting = health in ("initializing", "reinitializing") or (health is None and is_young)
+    return row.seen.status == "running" and (is_known_server(row.launch) or (is_starting and row.crash is None))
 
-    A database server that runs may write at any moment, so that no answer would hold.
-    """
+
+def write_queries(view: StackView, row: Service, target: Release) -> list[WriteQuery]:
+    """Return what hosts must deny to prove that a service's data is as `target` has left it; empty if they cannot."""
     released = next((each for each in target.services if each.id == row.id), None)
     if released is None or row.upgrade is None or not _has_old_containers(row, released):
         return []
     rows = view.containers[row.id]
     old = [each for each in rows if not row.upgrade.made(each.create_index)]
     new = [each for each in rows if row.upgrade.made(each.create_index)]
-    if any(is_known_server(each.launch) and each.seen.status == "running" for each in new):
+    if any(_is_about_to_write(view, each) for each in new):
         return []
     queries = []
     for host_id in sorted({each.host_id or 0 for each in new}):

@@ -1,17 +1,21 @@
 """Prepares the one-off container of `compose run`: what it needs in the cluster, and the request that creates it."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
 from node.cli.commands.runs import NETWORKS_OF_LABEL, search_domain
 from node.cli.compose.data import check_required_sources, one_off_mounts
 from node.cli.compose.deployment import Deployment
+from node.cli.compose.renaming import check_no_path_has_moved
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack, launch_body
+from node.cli.errors import CliError
 from node.cli.names import REMOVAL_STATES
+from node.cli.output import clean
 from node.compose.diff import merge_for_upgrade
-from node.compose.plan import STOPPED, PlanEntry, PlanOptions
-from node.compose.project import service_name
+from node.compose.plan import STOPPED, DataLossError, PlanEntry, PlanError, PlanOptions, plan_project
+from node.compose.project import named_volumes, service_name
 from node.model import ServiceConfig
 from node.state.rules.affinity import HOST_LABEL
 from node.state.rules.networks import network_names
@@ -37,6 +41,7 @@ def prepare_run(deployment: Deployment, name: str, *, no_deps: bool) -> ServiceC
     """
     stack = deployment.stack
     plan = [_additions(each) for each in deployment.plan([name], PlanOptions("create", no_deps=no_deps))]
+    _check_gets_its_data(deployment, name, plan)
     for secret in (each.name for each in plan if each.kind == "secret" and each.steps):
         stack.put_secret(secret, deployment.project.secrets[secret] or b"")
     needed = [each for each in plan if each.kind == "service" and each.name != name]
@@ -45,6 +50,24 @@ def prepare_run(deployment: Deployment, name: str, *, no_deps: bool) -> ServiceC
         deployment.up([_with_start(stack, each) for each in waiting])
     wanted = deployment.project.services[name].config
     return next((merge_for_upgrade(each, wanted) for each in stack.configs() if each.name == name), wanted)
+
+
+def _check_gets_its_data(deployment: Deployment, name: str, plan: Sequence[PlanEntry]) -> None:
+    """Raise CliError if the files have renamed a volume with data, so that the container would get an empty one."""
+    project, stack = deployment.project, deployment.stack
+    check_no_path_has_moved(project, stack, plan, ())
+    deployed = next((each for each in stack.configs() if each.name == name), None)
+    if deployed is None or named_volumes([deployed]) <= named_volumes([project.services[name].config]):
+        return
+    options = PlanOptions("diff", services=[name], upgrade=True, no_deps=True)
+    try:
+        plan_project(project, stack.with_unwritten(stack.running(project, options)), options)
+    except DataLossError as error:
+        if renames := " and ".join(f"`node volume rename {old} {new}`" for old, new in error.renames.items()):
+            try_ = f"if you have only renamed or moved it, run {renames}; otherwise deploy with `up` first"
+            raise CliError(clean(f"the container would lack the data in {error.why}"), try_=clean(try_)) from None
+    except PlanError:
+        pass  # It concerns the upgrade, which `run` does not make.
 
 
 def _additions(planned: PlanEntry) -> PlanEntry:

@@ -37,6 +37,7 @@ from node.compose.project import ComposeService, Project, named_volumes, with_na
 from node.model import LaunchConfig, ServiceConfig, ServiceLink, Sidekick
 from node.model.hosts import NAME_LABEL
 from node.state.resources.volumes import sources_of
+from node.state.rules.kept_data import server_sources
 from node.state.rules.postgres_versions import find_major_changes
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import DomainSource
@@ -173,14 +174,13 @@ class RemoteStack:
 
     def with_unwritten(self, running: RunningStack) -> RunningStack:
         """Return `running` with the volumes and folders to which no container has written. Listing those is slow."""
-        rows = (row for row in self.session.list("volume", removed_null="") if row["binding"] != "unbound")
-        written = {row["name"] for row in rows if row["isWritten"]}
+        rows = [row for row in self.session.list("volume", removed_null="") if row["binding"] != "unbound"]
+        written, bound = {row["name"] for row in rows if row["isWritten"]}, {row["name"] for row in rows}
         services = {}
         for name, each in running.services.items():
-            launches = launches_of(each.service.config.launch, each.service.config.sidekicks)
-            services[name] = each._replace(
-                unwritten={one for launch in launches for one in sources_of(launch)} - written
-            )
+            config = each.service.config
+            mounted = {one for launch in launches_of(config.launch, config.sidekicks) for one in sources_of(launch)}
+            services[name] = each._replace(unwritten=mounted - written - (bound & server_sources(config)))
         return replace(running, services=services)
 
     def explain(self, error: PlanError) -> CliError:

@@ -12,7 +12,7 @@ from node.model.casing import lowercase
 from node.state.resources.inherited_mounts import effective_launches, provider_names, unit_by_name
 from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volume_needs import VolumeUnit
-from node.state.resources.volumes import MAX_NAME, may_lose_data, mounts_with_targets
+from node.state.resources.volumes import MAX_NAME, may_lose_data, mounts_with_targets, writable_sources
 from node.state.rules.affinity import is_global
 from node.state.rules.databases import is_known_server, mounted_data_directory, untracked_data_directory
 
@@ -41,8 +41,7 @@ def abandoned_data(
     for before, after in pairs:
         if may_lose_data(before) or may_lose_data(after):
             continue
-        # A server such as Redis may write its first file when it stops.
-        found += _lost_mounts(before, after, () if is_known_server(before) else unwritten)
+        found += _lost_mounts(before, after, unwritten)
         was, now = (_keepers(*each) for each in zip((before, after), units, strict=True))
         kept = () if changes_slots or was != now else [path for path in anonymous if inherits_volume(after, path)]
         found += (f"VOLUME {path}" for path in anonymous if inherits_volume(before, path) and path not in kept)
@@ -76,9 +75,15 @@ def may_be_written(state: State, row: Volume) -> bool:
     return row.content != "none" or bool(row.host_id and not state.hosts[row.host_id].up)
 
 
+def server_sources(service: ServiceConfig) -> set[str]:
+    """Return the mounts of a service's database servers. Once bound they count as written: Redis writes as it stops."""
+    return writable_sources(filter(is_known_server, effective_launches(service.launch, service.sidekicks)))
+
+
 def unwritten_sources(state: State, service: Service, volumes: Iterable[Volume]) -> set[str]:
     """Return the names to which no container of a service has written. `volumes` are its own, and its containers'."""
-    written = {row.name for row in volumes if may_be_written(state, row)}
+    served = server_sources(service)
+    written = {row.name for row in volumes if may_be_written(state, row) or row.name in served}
     needs = VolumeUnit.of(state, service).needs
     # Hosts do not look into shared storage.
     return {need.name for need in needs if need.is_on_host or not service.create_index} - written

@@ -7,6 +7,7 @@ import pytest
 from node.model import Container
 from node.state.rules.networks import NETWORKS_OF_LABEL
 from tests.fakes.sealed import give_key
+from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import Compose, compose, lines, services, states, write
 
@@ -107,3 +108,12 @@ def test_up_scale_is_refused_before_anything_changes(
     known = services(served)
     write(FILE.replace("web:1", "web:2"))
     assert (said in compose(f"up -d --scale {scale}").err, services(served)) == (True, known)
+
+
+def test_run_does_not_create_a_renamed_volume_anew(compose: Compose, typed: Typed, served: Served) -> None:
+    write(FILE)
+    lines(compose("up -d"))
+    write(FILE.replace('"data:', '"rows:').replace("{data: {}}", "{rows: {}}"))
+    assert "`node volume rename shop_data shop_rows`" in compose("run -d db migrate").err
+    assert typed("volume", "rename", "shop_data", "shop_rows").code == 0
+    assert run(compose, served, "db migrate").launch.named_volumes == ("shop_data",)

@@ -628,3 +628,44 @@ async def test_release_waits_for_a_host_as_long_as_its_author_does(
         await trio.sleep(250)
         shop.replica.apply(c.UpdateHost(id=1, labels={"a": "b"}))
         assert (await outcome(shop)).state == state
+
+
+async def test_replica_that_loses_the_race_for_a_migration_gets_another_start(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run_for = Shop._run_for
+
+    def lose_once(shop: Shop, row: Container, lifetime: int) -> Any:
+        return run_for(shop, row, 500 if (row.number, row.seen.starts) == (2, 1) else lifetime)
+
+    monkeypatch.setattr(Shop, "_run_for", lose_once)
+    async with opened() as shop:
+        shop.lifetimes[2] = 10**9
+        release = await deploy(shop, replace(upgrade(shop, "app", 2), start_together=True))
+        assert (release.state, release.message.startswith("shop_app_2 crashed")) == ("succeeded", True)
+
+
+async def test_writer_is_held_back_on_data_that_a_job_has_migrated(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        shop.has_writes, shop.lifetimes[101], shop.faults["job"] = False, 1500, {"status": "exited", "exit_code": 0}
+        await deploy(shop, c.UpdateService(id=2, scale=1), c.UpdateService(id=1, depends_on={"app": "completed"}))
+        for job, server in ((1, 100), (2, 101)):
+            migration = replace(
+                upgrade(shop, "app", job, data_volumes=DATA, labels=ONCE, user="job"), start_first=False
+            )
+            release = await deploy(shop, migration, upgrade(shop, "db", server, data_volumes=DATA))
+        assert (release.held_back, shop.runs("db", 100)) == (("db",), False)
+
+
+async def test_writer_that_still_starts_is_held_back_although_it_has_not_written_yet(autojump_clock: MockClock) -> None:
+    async with opened() as shop:
+        shop.has_writes, shop.faults["slow"] = False, {"health": "starting"}
+        await deploy(shop, upgrade(shop, "db", 100, data_volumes=DATA))
+        begin(
+            shop,
+            upgrade(shop, "db", 101, data_volumes=DATA, user="slow"),
+            upgrade(shop, "app", 2, labels=ONCE, user="job"),
+        )
+        await trio.sleep(5)
+        shop.faults["job"] = {"status": "exited", "exit_code": 1}
+        assert (await outcome(shop)).held_back == ("db",)

@@ -165,3 +165,9 @@ def test_folder_that_must_not_be_created_is_used_where_it_exists(options: str, s
     state = searched(shop(scale=scale, launch=mounting(f"/srv/pg:/data:{options}")), answers)
     assert hosts(state) == sorted((3, 2)[:scale])
     assert not any(finish(wanted_names(state)).values())
+
+
+def test_database_that_waits_for_its_volume_has_no_data_to_give_up() -> None:
+    old, new = (mounting(f"{name}:/var/lib/postgresql/data", image_uuid="docker:postgres") for name in ("db", "other"))
+    state = searched(shop(scale=1, launch=old), {1: (), 2: ()})
+    assert done(state, c.UpgradeService(id=1, launch=new)).services[1].launch == new
