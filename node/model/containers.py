@@ -96,7 +96,7 @@ class ContainerStatus(
         return self.status == "exited" and not self.step_failed
 
 
-class Crash(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class Crash(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """A run of a container that has ended with an error, although nobody had asked it to stop."""
 
     exit_code: int

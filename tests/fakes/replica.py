@@ -23,11 +23,12 @@ START = 1_460_440_800_000
 class FakeReplica:
     """Implements node.ports.Replica; tests set `leaderless_since` to cut it off and `now` to move time."""
 
+    is_current = True
+
     def __init__(self, state: State | None = None, *, open_access: bool = False) -> None:
         self.now = START
         self.rng = Random(7)
         self.leaderless_since: int | None = None
-        self.is_current = True
         self.voters: tuple[NodeId, ...] = (ME,)
         self.submitted: list[AnyCommand] = []
         self.known: dict[NodeId, MemberView] = {}

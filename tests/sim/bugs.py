@@ -1194,8 +1194,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "upgrade takes all containers in one batch",
         UPGRADES,
-        "return waiting[: upgrade.batch_size]",
-        "return waiting",
+        "else waiting[: upgrade.batch_size]",
+        "else waiting",
         SERVICES,
     ),
     Bug(
@@ -1264,8 +1264,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "new container starts beside the old one of its host",
         "node.plan.host.agent",
-        "bool(twin_wait) or slots.holds_back(row)",
-        "bool(twin_wait)",
+        "bool(twin_wait or awaited) or slots.holds_back(row)",
+        "bool(twin_wait or awaited)",
         SERVICES,
     ),
     Bug(
@@ -1749,7 +1749,11 @@ BUGS: tuple[Bug, ...] = (
         "rule 2: a name is bound while a host is silent", BINDING, "if awaited := [", "if awaited := [] and [", VOLUMES
     ),
     Bug(
-        "rule 2: the copy that a search has found is ignored", BINDING, "found = self._found(answers)", "pass", VOLUMES
+        "rule 2: the copy that a search has found is ignored",
+        BINDING,
+        "found = self._found(need, answers)",
+        "pass",
+        VOLUMES,
     ),
     Bug(
         "rule 3: a container starts without its data",

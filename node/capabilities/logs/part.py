@@ -22,6 +22,7 @@ from node.peers.stream_ends import StreamEnd
 from node.peers.stream_messages import PART_BYTES, Ended, KeptLine, KeptLines, ReadKeptLogs, batch_lines
 from node.ports import EngineError, HasState, LogLine, Offload, StreamingEngine
 from node.runtime.error_groups import first_error
+from node.runtime.logs import describe_error
 from node.runtime.wakeup import Wakeup
 
 KEEP_TIMEOUT = 4.0
@@ -107,7 +108,7 @@ class LogKeeper:
                     await self._to_write.send((origin, lines, written := trio.Event()))
                     await written.wait()
         except* Exception as errors:  # Any error that got out would keep the container from being removed.
-            log.warning("the log of %s is not kept: %s", origin.name, str(first_error(errors)) or "it takes too long")
+            log.warning("the log of %s is not kept: %s", origin.name, describe_error(first_error(errors)))
 
     async def _read(self, external_id: str) -> list[LogLine]:
         """Read the last lines first, since they matter most; then, as time allows, the first and those between."""

@@ -91,7 +91,10 @@ UNPRIVILEGED = {
     ),
     **dict.fromkeys(("restart_policy", "stop_signal", "stop_timeout", "platform"), "about this container"),
     **dict.fromkeys(("run_init", "group_add", "health_cmd", "health_retries"), "about processes inside"),
-    **{f"health_{span}_millis": "about processes inside" for span in ("interval", "timeout", "start_period")},
+    **{
+        f"health_{span}_millis": "about processes inside"
+        for span in ("interval", "timeout", "start_period", "start_interval")
+    },
     **dict.fromkeys(
         ("storage_opt", "shm_size", "cpu_quota", "cpu_period", "pids_limit", "memory_swappiness"),
         "shares of a host that is there to be used",

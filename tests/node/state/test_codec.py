@@ -126,4 +126,6 @@ def maps_in(kind: inspect.Type, seen: set[type]) -> Iterator[inspect.DictType]:
 def test_maps_in_rows_have_texts_as_keys_since_digests_sort_them(table: str) -> None:
     rows = inspect.type_info(get_type_hints(State)[table])
     row = rows.value_type if isinstance(rows, inspect.DictType) else rows
-    assert not [found for found in maps_in(row, set()) if not isinstance(found.key_type, inspect.StrType)]
+    keys = [found.key_type for found in maps_in(row, set())]
+    words = [each for each in keys if isinstance(each, inspect.LiteralType) and {*map(type, each.values)} == {str}]
+    assert not [each for each in keys if not isinstance(each, inspect.StrType) and each not in words]
