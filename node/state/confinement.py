@@ -114,7 +114,7 @@ def check_confined(
 
 def _is_ordinary(old: Any, new: Any) -> bool:
     if isinstance(old, m.Host) and new is not None:  # The removal of a volume forgets that it was outdated.
-        return is_harmless(old, replace(new, outdated_volumes=old.outdated_volumes))
+        return bool(old == replace(new, outdated_volumes=old.outdated_volumes))
     return isinstance(old or new, _ORDINARY_TYPES)
 
 

@@ -49,6 +49,7 @@ class FakeClient:
     """The arguments for the latest container."""
     started: list[str] = field(default_factory=list)
     image_volumes: tuple[str, ...] = ()
+    api_version: str = "1.45"
 
     def inspect_image(self, image: str) -> dict[str, Any]:
         return {"Config": {"Volumes": {path: {} for path in self.image_volumes} or None}}

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.capabilities.volumes.plan.backups import last_backups
-from node.model import Container, RefusedError, State
+from node.model import Confinement, Container, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival
 from node.state import apply
 from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, migration_groups_on
@@ -175,3 +175,9 @@ def test_outdated_copy_does_not_become_live_when_its_host_is_admitted_again() ->
     state = on_h1()
     state = replace(state, hosts=state.hosts | {1: replace(state.hosts[1], outdated_volumes=("db",))})
     assert running(state) == running(done(state, admit(1))) == []
+
+
+def test_member_without_host_privileges_removes_the_copy_that_a_move_has_left() -> None:
+    state = on_h1()
+    state = replace(state, hosts=state.hosts | {2: replace(state.hosts[2], outdated_volumes=("db",))})
+    assert not done(state, c.ForgetVolume(host_id=2, name="db", confinement=Confinement())).hosts[2].outdated_volumes
