@@ -147,7 +147,7 @@ def why_old_stops_first(old: Iterable[LaunchConfig], new: ServiceConfig, anonymo
     Two sources may be the same files, so it is enough that both versions write to something that is not shared.
     `anonymous` holds the mount paths of the old containers' anonymous volumes with data.
     """
-    launches = effective_launches(new.launch, new.sidekicks)
+    old, launches = [*old], effective_launches(new.launch, new.sidekicks)
     if server := next((name for each in launches for name in _server_data(each)), None):
         return f"the old container stops first, as two database servers would corrupt {server[:MAX_NAME]}"
     unshared = (name for each in launches for name in _unshared(each, new.shared_volumes) if name in sources_of(each))
@@ -155,7 +155,17 @@ def why_old_stops_first(old: Iterable[LaunchConfig], new: ServiceConfig, anonymo
     if name := name or (None if _shares_everything(launches) else next(iter(anonymous), None)):
         advice = f"if the program can share its files, give it the label {VOLUMES_LABEL}={SHARED}"
         return f"each old container stops first, or both would write to {name[:MAX_NAME]}: {advice}"
+    before, after = _project_files(old), _project_files(launches)
+    if name := next((name for name, version in after.items() if before.get(name, version) != version), None):
+        # Files arrive when a container starts, so a rollback would not bring back those of one that has kept running.
+        return f"each old container stops first, as its files in {name[:MAX_NAME]} change: `:ro` gives each its own"
     return None
+
+
+def _project_files(launches: Iterable[LaunchConfig]) -> dict[str, str]:
+    """Map each volume that is filled from a project to the name of the secret with that version of its files."""
+    mounts = ((each.volume_at(one.target), one) for each in launches for one in each.secrets if one.is_from_project)
+    return {volume.partition(":")[0]: mount.name for volume, mount in mounts if volume}
 
 
 def _shares_everything(launches: Iterable[LaunchConfig]) -> bool:

@@ -219,3 +219,11 @@ def test_unused_folder_of_another_stack_refuses_nothing(compose: Compose, served
         project(*mounts)
         lines(compose(line))
     assert launch(served).named_volumes[0].startswith("shop_a.")
+
+
+def test_old_containers_stop_before_the_files_of_a_shared_path_change(compose: Compose, served: Served) -> None:
+    django("app:1", "web", "worker", mount="./media")
+    for text in "ab":
+        put({"media/logo": text})
+        said = lines(compose("up -d"))
+    assert "each old container stops first, as its files in shop_media" in str(said)
