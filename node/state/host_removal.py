@@ -10,6 +10,7 @@ from node.commands import RemoveHost
 from node.lists import abbreviate
 from node.model import Host, OrchestratorStatus, RefusedError, State, Volume, control_plane_of
 from node.state.resources.volumes import is_within, service_exists, shared_folders
+from node.state.rules.databases import is_known_server
 
 MAX_NAMED = 10
 """Maximum number of volumes named in a message, and of services and containers named for each volume."""
@@ -27,7 +28,7 @@ def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
     """Return the data that would be lost with a host, sorted by kind and name. Scans all volumes and containers.
 
     Copies between which a user has yet to choose count. A host that is down may have written since it last said that a
-    volume is empty.
+    volume is empty, and a database server may have its data only in memory so far.
     """
     host, shared = state.hosts[host_id], shared_folders(state.settings)
     rows = (
@@ -44,7 +45,9 @@ def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
     return tuple(
         HostData(row, tuple(each for each in row.service_ids if service_exists(state, each)), tuple(holders[row.id]))
         for row in sorted(kept, key=lambda row: (row.kind, row.name))
-        if row.content != "none" or not host.up
+        if row.content != "none"
+        or not host.up
+        or any(is_known_server(state.containers[each].launch) for each in holders[row.id])
     )
 
 

@@ -97,9 +97,11 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
 
 @pytest.mark.tier(2)
 def test_upgrade_that_leaves_data_behind_names_it_and_asks(page: Page, cluster: LightCluster) -> None:
-    node, text = cluster.nodes[0], "db: {image: nginx, volumes: ['${DATA}:/pg']}"
-    wish = {"name": "vault", "dockerCompose": text, "environment": {"DATA": "pg"}}
+    node, text = cluster.nodes[0], "db: {image: redis, volumes: ['${DATA}:/pg']}"
+    wish = {"name": "vault", "dockerCompose": text, "environment": {"DATA": "pg"}, "startOnCreate": True}
     stack = node.ask("POST", "/v1/projects/1a5/environments", wish).body["id"]
+    [db] = node.ask("GET", f"/v1/projects/1a5/environments/{stack}/services").body["data"]
+    wait_state(node, f"services/{db['id']}", "active")
     page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
     page.get_by_role("button", name="More: vault").click()
     page.get_by_role("menuitem", name="Upgrade from files").click()

@@ -19,6 +19,7 @@ from node.model import TABLES
 from node.plan.barrier import EXCHANGED_COMMANDS, FIRST_EXCHANGING_FORMAT
 from node.ports import Unavailable
 from node.state import encode_state
+from node.state.resources.volumes import is_within, shared_folders
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
 from scripts.buildlib.cores import RELEASES
@@ -62,7 +63,7 @@ def differences(old, new, path=""):
         yield ".".join(each for each in path.split(".")[1:] if not each.isdigit())
 
 
-CHANGED = {"feature_level", "cluster.awaits_data_search", "machines.dependencies"}
+CHANGED = {"feature_level", "cluster.awaits_data_search", "machines.dependencies", "hosts.volumes"}
 """What the migrations change or drop in the samples."""
 
 
@@ -71,6 +72,9 @@ def test_migration_keeps_every_value_and_todays_rows_hold_them(samples):
         stored = (sample / "expected").read_bytes()
         old, new = (msgspec.msgpack.decode(each) for each in (stored, migrate_snapshot(stored, FEATURE_LEVEL)))
         assert set(differences(old, new)) <= CHANGED, sample.name
+        recorded = {(host["id"], each[0]) for host in old.get("hosts", {}).values() for each in host.get("volumes", ())}
+        bound = {(row.get("host_id"), row["name"]) for row in new.get("volumes", {}).values()}
+        assert all(is_within(name, shared_folders(old.get("settings", {}))) for _, name in recorded - bound)
         assert {table: len(rows) for table, rows in rows_of(expected_of(sample)).items()} == {
             table: len(new.get(table, ())) for table in rows_of(expected_of(sample))
         }
