@@ -59,6 +59,7 @@ DIFFERENCES = (
     (r"serviceLink field name\.validChars", "`shop/stock` is a name too: containers look up `stock.shop`"),
     (r"(dnsService|environment|service) actions extra continueupgrade", "goes on with an upgrade that was cancelled"),
     (r"inServiceUpgradeStrategy field extra rollbackAfterMillis", "rolls back by itself"),
+    (r"containerExec field attachStdout\.description", "says how a command is detached"),
     (r"containerExec field extra (environment|user|workingDir)", "as in `docker exec`"),
     (r"serviceUpgrade field extra finished", "tells the last upgrade from one in progress"),
     (r"inServiceUpgradeStrategy field extra startTogether", "replaces all replicas at once, without a gap"),
