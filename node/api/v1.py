@@ -35,6 +35,7 @@ from node.api.definitions.stack_plans import (
     plan_stack,
     plan_unsupported_error,
 )
+from node.api.definitions.stack_specs import MAX_SPEC_VALUES
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
 from node.api.pages import explorer
@@ -60,6 +61,7 @@ from node.installation import archives
 from node.membership.join_script import script
 from node.model import RefusedError, host_of_node
 from node.ports import Unavailable
+from node.runtime.checkpoints import off_loop
 
 READ_TIMEOUT = 5.0
 """Seconds that a linearizable read waits for a majority of the Raft voters."""
@@ -402,10 +404,9 @@ class Api:
             return 200, await _read(call, definition, path, params)
         if (wanted := request.header("if-match")) is not None and path.id is not None:
             check_revision(call, definition, methods.find_row(call, definition, path.id), wanted)
-        data = parse_body(request, list(params))
         action = path.action or next((value for name, value in params if name == "action"), None)
         assert exchange.audited is not None
-        planned = _plan(call, exchange.audited, definition, data, action)
+        planned = await _plan(call, exchange.audited, definition, action)
         _check_has_plan(call, planned)
         if isinstance(planned, methods.Operation):
             answer = await methods.operate(call, planned)
@@ -482,10 +483,14 @@ async def _read(call: Call, definition: Definition, path: ResourcePath, params: 
     return await methods.read_link(call, definition, path.id, path.link, params)
 
 
-def _plan(
-    call: Call, audited: AuditedRequest, definition: Definition, data: Mapping[str, Any], action: str | None
+async def _plan(
+    call: Call, audited: AuditedRequest, definition: Definition, action: str | None
 ) -> methods.Submission | methods.Operation | Json:
     path, method, record = audited.path, audited.method, audited.record
+    if definition is STACK and method == "POST" and path.id is None and action is not None:
+        spec = await off_loop(lambda: parse_body(audited.request, [], MAX_SPEC_VALUES))
+        return await methods.plan_spec(call, record, action, spec)
+    data = parse_body(audited.request, list(audited.params))
     if method == "POST" and path.id is None:
         return methods.plan_create(call, record, definition, data)
     if path.id is None:

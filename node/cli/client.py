@@ -230,12 +230,13 @@ class Client:
             )
         except httpx.HTTPError as error:
             what, why = f"{self.target.place} did not answer the request", str(error) or type(error).__name__
-            if method not in _READ_METHODS and not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
+            is_read = method in _READ_METHODS or (params or {}).get("action") == "plan"
+            if not is_read and not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
                 raise ContactLost(f"{what}, so its outcome is unknown", why, _CHECK_OUTCOME) from None
             failure = unreachable(error, self.target)
             if self._has_answered and isinstance(error, httpx.ProtocolError):
                 failure = CliError(what, why, "its daemon may have ended: see `node status` on that host")
-            failure.is_failed_read = method in _READ_METHODS
+            failure.is_failed_read = is_read
             raise failure from None
         self._has_answered = True
         return response

@@ -1,21 +1,11 @@
 """Commands for releases, the deployments of a whole stack; `id` is that of the stack."""
 
 from node.commands.command import Command
-from node.commands.services import ActivateService, DeactivateService, RemoveService, SetServiceLinks, UpdateService
-from node.commands.upgrades import FinishUpgrade, RollBackUpgrade, UpgradeService, UpgradeStack
-from node.model import ReleaseState
-
-ServiceCommand = (
-    ActivateService
-    | DeactivateService
-    | FinishUpgrade
-    | RemoveService
-    | RollBackUpgrade
-    | SetServiceLinks
-    | UpdateService
-    | UpgradeService
+from node.commands.services import (
+    CreateStack,
 )
-"""A change to one service that can be part of a release."""
+from node.commands.upgrades import ServiceCommand, UpgradeStack
+from node.model import ReleaseState
 
 
 class DeployRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -30,12 +20,14 @@ class DeployRelease(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     commit_author: str = ""
     commit_subject: str = ""
     changes: tuple[ServiceCommand, ...] = ()
-    upgrade: UpgradeStack | None = None
-    """An upgrade to new compose files, which is applied before `changes`."""
+    upgrade: CreateStack | UpgradeStack | None = None
+    """The planned deployment, which is applied before `changes`. If it creates the stack, `id` is 0."""
+    order: dict[str, tuple[str, ...]] = {}
+    """As in `Release`."""
+    awaits_confirmation: bool = False
+    """As in `Release`."""
     retired: tuple[int, ...] = ()
     """The ids of the services to stop now, and to remove if the release succeeds."""
-    is_isolated: bool | None = None
-    """None leaves the isolation of the stack as it is."""
     restores: int = 0
     """The number of the release to which `changes` lead back, and whose files and isolation return; 0 for none."""
     patience_ms: int = 0

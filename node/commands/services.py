@@ -34,6 +34,8 @@ class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fiel
     links: dict[str, str] = {}
     """Alias → service: `db` in the same stack, or `other/db`."""
     pace: UsualPace | None = None
+    skip_dependencies: tuple[str, ...] = ()
+    """Names in `depends_on` that its first start does not wait for."""
 
 
 class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -53,8 +55,10 @@ class StackSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     uuid: str
     name: str
-    description: str
+    description: str | None = None
     secret: SealedSecret
+    is_owned: bool = True
+    """Whether it belongs to the stack. If not, it replaces the value of the environment's secret with this uuid."""
 
 
 class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -7,7 +7,17 @@ containers. Arrows show the states that the service goes through.
 from typing import Literal
 
 from node.commands.command import Command
-from node.commands.services import StackLinks, StackRoutes, StackSecret, StackService, UpdateService
+from node.commands.services import (
+    ActivateService,
+    DeactivateService,
+    RemoveService,
+    SetServiceLinks,
+    StackLinks,
+    StackRoutes,
+    StackSecret,
+    StackService,
+    UpdateService,
+)
 from node.model import ImageBuild, LaunchConfig, Sidekick, StackFiles
 from node.model.upgrades import UpgradePace
 
@@ -109,16 +119,32 @@ class ContinueUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     id: int
 
 
+ServiceCommand = (
+    ActivateService
+    | DeactivateService
+    | FinishUpgrade
+    | RemoveService
+    | RollBackUpgrade
+    | SetServiceLinks
+    | UpdateService
+    | UpgradeService
+)
+"""A change to one service that can be part of a release."""
+
+
 class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Atomically replace a stack's compose files and change its services to match them."""
+    """Atomically change a stack's services and secrets to match a project."""
 
     SUBMITTED_BY = "user"
 
     id: int
-    files: StackFiles
+    files: StackFiles | None = None
+    """The project's compose files. With them, the stack is confirmed and rolled back as a whole, as in Rancher."""
+    named: tuple[str, ...] = ()
+    """The names of the project's services, for dry runs."""
     services: tuple[StackService, ...] = ()
     """The services to create."""
-    changes: tuple[UpdateService | UpgradeService, ...] = ()
+    changes: tuple[ServiceCommand, ...] = ()
     links: StackLinks = {}
     routes: dict[str, StackRoutes] = {}
     """The routing rules of each load balancer, by service name."""

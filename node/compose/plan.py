@@ -1,7 +1,7 @@
-"""Plans the steps that make a running stack match its compose files, for `node compose` and for the API.
+"""Plans the steps that make a running stack match its compose files.
 
-Callers describe the stack, and execute or print the steps.  Planning again after execution yields no steps, unless the
-options force some.
+node.api.definitions.stack_changes describes the stack, and makes one command of the steps.  Planning again after that
+yields no steps, unless the options force some.
 
 The project is what the files describe, and the stack is its deployed group of services. An upgrade replaces a service's
 containers, and keeps the old ones until it is confirmed or rolled back.
@@ -35,14 +35,12 @@ from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT, DomainSource, lift
 from node.state.traffic.traefik import is_traefik
 from node.state.units import launches_of
 
-Step = Literal[
-    "create", "share", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"
-]
+Step = Literal["create", "share", "update", "upgrade", "scale", "link", "route", "confirm", "start", "remove"]
 """One operation of a plan, on a service or a secret.
 
 `create` adds a missing service or secret. `update` changes a secret's value, or service fields that need no new
-containers. `upgrade` replaces a service's containers; `confirm` then removes the old containers, and `rollback` brings
-them back. `scale` sets the number of containers, `start` starts a new or stopped service, and `remove` deletes a
+containers. `upgrade` replaces a service's containers, and `confirm` then removes the old ones.
+`scale` sets the number of containers, `start` starts a new or stopped service, and `remove` deletes a
 service that the files no longer have.
 
 `link` sets a service's links, and `route` its domains, selectors, networks, load balancer rules and backup settings.
@@ -55,11 +53,11 @@ _BY_EVERY_UP: Mapping[str, Step] = {"scale": "scale", "links": "link", "route": 
 
 
 class RunningService(NamedTuple):
-    """A deployed service, with its API state and the API actions that it currently allows."""
+    """A deployed service, with its state."""
 
     service: ComposeService
     state: str
-    actions: Collection[str]
+    may_upgrade: bool
     anonymous_volumes: Collection[str] = ()
     """Mount paths of the anonymous volumes in which its containers have data."""
     unwritten: Collection[str] = ()
@@ -95,7 +93,7 @@ class RunningStack:
 class PlanOptions:
     """The command and its options, named as in `node compose`."""
 
-    command: Literal["up", "create", "start", "diff"] = "up"
+    command: Literal["up", "create", "diff"] = "up"
     services: Sequence[str] = ()
     """The selected services; empty selects all.
 
@@ -111,7 +109,6 @@ class PlanOptions:
     abandon_data: Sequence[str] = ()
     """The names of the volumes and paths with data that upgrades may drop."""
     confirm_upgrade: bool = False
-    rollback: bool = False
     prune: bool = False
     """Whether to remove the stack's services that are not in the files."""
     batch_size: int | None = None
@@ -126,13 +123,7 @@ class PlanOptions:
     Only services that were created from compose files carry such a hash.
     """
     is_release: bool = False
-    """Whether the steps form a release, whose upgrades by default monitor new containers and start them first."""
-    is_atomic: bool = False
-    """Whether the caller submits all steps as one atomic command.
-
-    The plan is then not ordered and leaves out secrets. Most validation is left to the cluster, but a change that no
-    upgrade can make still raises PlanError.
-    """
+    """Whether upgrades by default monitor new containers and start them first."""
 
 
 @dataclass(slots=True)
@@ -156,10 +147,7 @@ class PlanEntry:
     wanted: ComposeService | None = None
     """The desired service, which the steps apply; None unless the files describe it. `create` includes its links."""
     after: Collection[str] = ()
-    """Names of the services whose steps must finish before this entry's steps begin.
-
-    Regardless of this field, secrets are written, and services are created and removed, before any other step runs.
-    """
+    """Names of the services that start first because this one links to them."""
 
     @property
     def changes_networks(self) -> bool:
@@ -172,13 +160,12 @@ class PlanError(Exception):
     """A plan that cannot work because of the service, secret, certificate or link target `name`."""
 
     reason: Literal[
-        "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens",
+        "no service", "no secret", "no link target", "removing", "busy", "immutable", "data", "hyphens",
         "no certificate", "port", "version",
     ]  # fmt: skip
     """What is wrong.
 
     `no service`, `no secret`, `no link target` and `no certificate`: the resource `name` does not exist.
-    `no upgrade`: a rollback was requested, but none of the selected services has an upgrade to roll back.
     `removing` and `busy`: the service's state forbids the change. `immutable`: no upgrade can change a differing field.
     `data`: the upgrade would abandon data. `hyphens`: a new name contains `--`.
     `port`: the service would wait forever for a port that Corral or its built-in balancer has.
@@ -186,9 +173,24 @@ class PlanError(Exception):
     """
     name: str = ""
     why: str = ""
-    """Details for the reasons `immutable`, `data`, `hyphens`, `port` and `version`."""
+    """Details for the reasons `immutable`, `data`, `hyphens`, `port` and `version`; for `busy`, the state."""
     advice: str = ""
     """What to do about the reasons `hyphens`, `port` and `version`."""
+
+    def __str__(self) -> str:
+        return _WORDS.get(self.reason, "service {0}: {1}: {2}").format(self.name[:130], self.why, self.advice)
+
+
+_WORDS = {
+    "no service": "service {} needs an image",
+    "no secret": "the environment has no secret {}: create it first",
+    "no certificate": "the environment has no certificate {}: add it first",
+    "no link target": "there is no service {} to link to: expected one of the stack, or STACK/SERVICE",
+    "removing": "service {} is being removed: wait for that",
+    "busy": "service {} is {}: finish its upgrade or roll it back, or wait",
+    "immutable": "service {}: {}: give it another name in the files, or remove it first",
+    "data": "service {} would start without its data in {}: keep that mount, or give that up",
+}
 
 
 @dataclass(eq=False)
@@ -206,21 +208,22 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
 
     An entry that needs no change has no steps. Raises PlanError.
     """
-    names = _chosen(project, options)
-    if options.rollback:
-        return _plan_rollback(stack, names)
+    names = chosen_services(project, options)
     if options.command in ("up", "create"):
-        _check_references(list(_described(project, names)), names, stack, options)
+        _check_references(list(_described(project, names)), names, stack)
     secrets = [_plan_secret(name, project, stack, options) for name in secrets_of(project, options)]
     named = set(options.services or names)
     for_needed = PlanOptions(options.command, start_stopped=options.start_stopped)
     services = [_plan_service(name, project, stack, options if name in named else for_needed) for name in names]
     _check_database_versions(services, stack)
-    if not options.is_atomic:
-        _check_keeps_data(services, stack, project.aliases)
-    order = {} if options.is_atomic else _order(project, upgrades=any("upgrade" in each.steps for each in services))
+    _check_keeps_data(services, stack, project.aliases)
+    order = _order(project)
     known = {name.lower() for name in project.names.values()}
-    orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
+    orphans = [
+        each.service.config.name
+        for key, each in stack.services.items()
+        if options.prune and key not in known and each.state != "removing"
+    ]
     removals = [PlanEntry("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
     services = [replace(each, after=order.get(each.name, ())) for each in services]
     if options.command == "up" and _needs_built_in_balancer([*services, *removals], stack):
@@ -363,10 +366,8 @@ def _outside_overlay(project: Project) -> Iterator[str]:
             yield name
 
 
-def _check_references(
-    services: Sequence[ComposeService], names: Sequence[str], stack: RunningStack, options: PlanOptions
-) -> None:
-    for target in () if options.is_atomic else sorted({one for each in services for one in each.targets} - {*names}):
+def _check_references(services: Sequence[ComposeService], names: Sequence[str], stack: RunningStack) -> None:
+    for target in sorted({one for each in services for one in each.targets} - {*names}):
         if target.lower() not in stack.services and target.lower() not in stack.link_targets:
             raise PlanError("no link target", target)
     for name in sorted({name for each in services for name in each.routes.all_certificates}):
@@ -375,30 +376,24 @@ def _check_references(
 
 
 def secrets_of(project: Project, options: PlanOptions) -> list[str]:
-    """Return the names of the secrets that the selected services use; none for rollback, `start` or atomic plans."""
-    if options.rollback or options.command == "start" or options.is_atomic:
-        return []
-    configs = (each.config for each in _described(project, _chosen(project, options)))
+    """Return the names of the secrets that the chosen services use."""
+    configs = (each.config for each in _described(project, chosen_services(project, options)))
     launches = (launch for config in configs for launch in launches_of(config.launch, config.sidekicks))
     return sorted({name for launch in launches for name in launch.secret_names})
 
 
-def _chosen(project: Project, options: PlanOptions) -> list[str]:
-    names = list(options.services) or [*project.services, *project.placeholders]
-    for name in names if options.services and not (options.no_deps or options.rollback) else ():
-        names += sorted(needed_by(project, name).difference(names))
-    return names
+def chosen_services(project: Project, options: PlanOptions) -> list[str]:
+    """Return the services that `options` select, followed by all that these need, unless `no_deps` is set."""
+    found = list(options.services or [*project.services, *project.placeholders])
+    known = set(found)
+    for name in () if options.no_deps else found:
+        found += (more := sorted(needed_by(project, name) - known))
+        known.update(more)
+    return found
 
 
 def _described(project: Project, names: Sequence[str]) -> Iterator[ComposeService]:
     return (project.services[name] for name in names if name in project.services)
-
-
-def _plan_rollback(stack: RunningStack, names: Sequence[str]) -> list[PlanEntry]:
-    able = [name for name in names if (each := stack.services.get(name.lower())) and "rollback" in each.actions]
-    if not able:
-        raise PlanError("no upgrade")
-    return [PlanEntry("service", name, {"rollback": "its upgrade is not confirmed"}) for name in able]
 
 
 def _plan_secret(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> PlanEntry:
@@ -412,12 +407,12 @@ def _plan_secret(name: str, project: Project, stack: RunningStack, options: Plan
 
 def _plan_service(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> PlanEntry:
     running = stack.services.get(name.lower())
-    planned = PlanEntry("service", name, wanted=None if options.command == "start" else project.services.get(name))
+    planned = PlanEntry("service", name, wanted=project.services.get(name))
     if running is None:
         if planned.wanted is None:
             raise PlanError("no service", name)
         for part in (name, *(each.name for each in planned.wanted.config.sidekicks)):
-            if "--" in part and not options.is_atomic:
+            if "--" in part:
                 why = "it has two hyphens in a row; `_` and `.` become hyphens"
                 raise PlanError("hyphens", part, why, "rename it in the files")
         planned.steps["create"] = "the stack lacks it"
@@ -434,7 +429,7 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
     if options.confirm_upgrade and is_upgraded:
         planned.steps["confirm"] = "its upgrade keeps the old containers"
-    if options.command in ("up", "start") and (running is None or (options.start_stopped and state in STOPPED)):
+    if options.command == "up" and (running is None or (options.start_stopped and state in STOPPED)):
         planned.steps["start"] = f"it is {state}"
     return planned
 
@@ -510,14 +505,13 @@ def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeSe
         why = "; ".join(f"an upgrade cannot change {each.field} from {each.old} to {each.new}" for each in fixed)
         raise PlanError("immutable", planned.name, why)
     forced = "the upgrade is forced" if options.force_upgrade else ""
-    is_unhashed = options.upgrade_unhashed and HASH not in old.launch.labels and "upgrade" in running.actions
+    is_unhashed = options.upgrade_unhashed and HASH not in old.launch.labels and running.may_upgrade
     rebuilt = "its image has a new digest" if planned.name in options.new_builds else ""
     confined = "it becomes internal, and loses NET_RAW" if is_internal_only(new) and not is_internal_only(old) else ""
     renewed = rebuilt or forced or confined or ("it has no hash" if is_unhashed else "")
     upgrade = _changed(found, "upgrade") or (renewed if runs_containers(new) else "")
-    # A user who may not change the service has no such actions at all, and still gets a plan.
-    if upgrade and not options.is_atomic and "upgrade" not in running.actions and "update" in running.actions:
-        raise PlanError("busy", planned.name)
+    if upgrade and not running.may_upgrade and options.command != "diff":
+        raise PlanError("busy", planned.name, running.state)
     rehash = "its hash changes with the upgrade" if upgrade and old.metadata != new.metadata else ""
     if why := _changed(found, "update") or forced or rehash:
         planned.steps["update"] = why
@@ -557,24 +551,23 @@ def _changed(differences: Sequence[Difference], effect: str) -> str:
     return fields and f"the files change {fields}"
 
 
-def needed_by(project: Project, name: str, *, links: bool = True, dependencies: bool = True) -> set[str]:
+def needed_by(project: Project, name: str, *, links: bool = True) -> set[str]:
     """Return the project's services that the service `name` directly needs.
 
-    `links` includes the targets of its links and port rules, and `dependencies` those of its `depends_on`.
+    These are those of its `depends_on` and, with `links`, the targets of its links and port rules.
     """
     service = project.services.get(name)
     if service is None:
         return set()
     found = service.targets if links else set()
-    found |= {project.names[each] for each in service.config.depends_on if dependencies}
+    found |= {project.names.get(each, each) for each in service.config.depends_on}
     return {each for each in found if each in project.services and each != name}
 
 
-def _order(project: Project, *, upgrades: bool) -> dict[str, set[str]]:
-    """Return for each service those that come first.
+def _order(project: Project) -> dict[str, set[str]]:
+    """Return for each service the targets of its links that come first; the cluster keeps the order of depends_on.
 
-    The cluster keeps the order of depends_on, but waits only for upgrades that it knows of.  Where links close
-    a cycle with dependencies they give way: the service that came first would wait for one that is not begun.
+    Where links close a cycle they give way: the service that came first would wait for one that is not begun.
     """
     graph = {name: needed_by(project, name) for name in project.services}
     try:
@@ -584,9 +577,7 @@ def _order(project: Project, *, upgrades: bool) -> dict[str, set[str]]:
             name: {each for each in needed if name not in _reached(graph, each)} | needed_by(project, name, links=False)
             for name, needed in graph.items()
         }
-    return {
-        name: each if upgrades else each & needed_by(project, name, dependencies=False) for name, each in graph.items()
-    }
+    return {name: each - needed_by(project, name, links=False) for name, each in graph.items()}
 
 
 def _reached(graph: Mapping[str, set[str]], start: str) -> set[str]:

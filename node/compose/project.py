@@ -49,6 +49,14 @@ TARGET_LABEL = "io.rancher.loadbalancer.target."
 """Prefix of the label that holds the `ports` of a balancer's link; the target's name follows it."""
 ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external", "backup", "schedule")
 """The ServiceConfig fields that `up` applies without --upgrade: a service's traffic, backup settings and schedule."""
+STRATEGY_FIELDS = {
+    "batchSize": "batch_size",
+    "intervalMillis": "interval_ms",
+    "monitorMillis": "monitor_ms",
+    "rollbackAfterMillis": "roll_back_after_ms",
+    "startFirst": "start_first",
+}
+"""The fields of UpgradeStrategy that files can set, by their names in a stack spec."""
 
 NameLookup = Callable[[int], str | None]
 """Returns the name of the resource with a given id, or None if it is gone."""

@@ -25,11 +25,11 @@ from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name,
 from node.compose.references import check_services, mark_references
 from node.compose.templated import ProjectFiles
 from node.compose.units import UnitResolver
+from node.state.rules.configs import MAX_SERVICES
 from node.state.rules.domains import is_host_name
 from node.state.rules.secret_references import references_in
 from node.state.traffic.certificates import encoded_address
 
-MAX_SERVICES = 5000
 SCHEME_VARIABLE = "CORRAL_SCHEME"
 """The variable with the URL scheme that suits a stack's domains."""
 

@@ -28,7 +28,7 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.installation.container import on_host
 from node.model import LaunchConfig, SecretMount
-from node.model.file_trees import MAGIC, NOT_UPDATED, PAYLOAD_NAME, FileNotice, TreeEntry
+from node.model.file_trees import MAGIC, PAYLOAD_NAME, FileNotice, TreeEntry
 from node.plan.host.spec import UUID_LABEL
 from node.ports import EngineError
 from node.state.resources.volumes import mounts_with_targets
@@ -242,7 +242,9 @@ def describe_delivery(mount: SecretMount, secret: Path, root: Path, conflict: st
     """Say why `root` lacks the version in the file `secret` after an update with this `conflict`; else empty."""
     if conflict:
         what = "it, or has it open" if mount.kind == "project-file" else ascii(conflict[-80:])
-        return {"not-updated": f"{NOT_UPDATED}{mount.target}: a container has written {what}"}
+        return {
+            "not-updated": f"the project's changes are not applied to {mount.target}: a container has written {what}"
+        }
     is_empty = mount.kind == "project-folder" and secret.stat().st_size <= len(MAGIC)
     has_leftovers = is_empty and any(each.is_regular for each in read_record(root).files.values())
     text = f"the project has nothing, and the files of another release stay, at {mount.target}"

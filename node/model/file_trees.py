@@ -27,7 +27,6 @@ FileNotice = Literal["not-updated", "other-version", "kept"]
 - `other-version`: the volume was updated for another container.
 - `kept`: the project has nothing there, and the files of an earlier release stay.
 """
-NOT_UPDATED = "the project's changes are not applied to "
 """The start of the text of the notice `not-updated`; the mount's target and a colon follow."""
 
 TreePath = Annotated[

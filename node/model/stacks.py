@@ -72,6 +72,10 @@ class Release(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields=
     """The ids of the services that the release changes, and on which its outcome depends."""
     retired: tuple[int, ...] = ()
     """The ids of the services that the release has stopped, and removes if it succeeds."""
+    order: dict[str, tuple[str, ...]] = {}
+    """For services with links, the targets that start or are upgraded first; all by name."""
+    awaits_confirmation: bool = False
+    """Whether the old containers stay when it has succeeded, until a user finishes the upgrades or rolls them back."""
     ready: int = 0
     """The highest number of ready containers that the watched services have had."""
     restores: int = 0

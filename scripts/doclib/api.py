@@ -6,6 +6,7 @@ from pathlib import Path
 from node.api.definitions import DEFINITIONS
 from node.api.definitions.common import common_fields
 from node.api.definitions.definition import Action, Definition, Field
+from node.api.definitions.stacks import STACK
 from scripts.doclib.clients import render_clients
 
 TEMPLATE = Path(__file__).with_name("api.template.md")
@@ -97,7 +98,7 @@ def _type(definition: Definition) -> str:
         lines += ["| field | type | flags | notes |", "|---|---|---|---|"]
         lines += [f"| {name} | {_cell(spec.type)} | {_flags(spec)} | {_notes(spec)} |" for name, spec in fields.items()]
         lines.append("")
-    lines += _actions(definition.actions)
+    lines += _actions((*definition.actions, *definition.collection_actions))
     return "\n".join(lines)
 
 
@@ -156,5 +157,5 @@ def _actions(actions: Iterable[Action]) -> list[str]:
 
 def _action(action: Action) -> str:
     where = " (unix socket only)" if action.local_only else ""
-    states = ", ".join(sorted(action.states)) or "all"
+    states = ", ".join(sorted(action.states)) or ("on the collection" if action in STACK.collection_actions else "all")
     return f"| {action.name}{where} | {action.input or ''} | {action.output or ''} | {states} |"

@@ -198,6 +198,9 @@ def _redeploys(state: State) -> Choices:
         yield c.RedeployStack, {"id": row.id}
         yield c.AdvanceRedeploy, {"id": row.id, "number": next_number(row)}
         yield c.DeployRelease, {"id": row.id, "key": "k"}
+        services = tuple(c.StackService(uuid=f"{name}{row.id}", name=name, launch=WEB) for name in "ab")
+        new = c.CreateStack(uuid=f"r{row.id}", environment_id=row.environment_id, name="released", services=services)
+        yield c.DeployRelease, {"id": 0, "key": "k", "upgrade": new, "order": {"a": ("b",)}, "after": 0}
         if release := row.open_release:
             yield c.AdvanceRelease, {"id": row.id, "number": release.number}
         for webhook in row.webhooks:

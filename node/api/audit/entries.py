@@ -30,7 +30,7 @@ UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
 UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
 """The API resource types for which no request is logged."""
-UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup")
+UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup", "plan")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 
 _ID = re.compile(r"[\w.:!-]{1,100}\Z")
@@ -86,7 +86,9 @@ def entry_of(
         or body.get("type") == STACK_PLAN.id
     ):
         return None
-    action = next((each for each in definition.actions if each.name == verb != "update"), None)
+    action = next(
+        (each for each in (*definition.actions, *definition.collection_actions) if each.name == verb != "update"), None
+    )
     input_type = definition if action is None else BY_ID.get(action.input or "")
     old = definition.values(call, audited.row) if call and definition.values and audited.row is not None else {}
     resource_id = _resource_id(audited.path, body)

@@ -7,11 +7,18 @@ import msgspec
 from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
+from node.api.definitions.common import (
+    account_of,
+    common_fields,
+    common_values,
+    environment_for_new,
+    find_in,
+    may_see_owned,
+    rows_of,
+)
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.api.definitions.job_runs import check_requested_backup
-from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume, check_command, volumes_in
 from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
 from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository, SetBackupSchedule

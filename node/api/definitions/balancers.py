@@ -76,7 +76,8 @@ PORT_RULE = Definition(
 _RULE_NAMES = {field: api_name(field) for field in PortRule.__struct_fields__}
 
 
-def _rule_of(data: Input) -> PortRule:
+def rule_of(data: Input) -> PortRule:
+    """Convert a checked portRule."""
     fields = {field: data[name] for field, name in _RULE_NAMES.items() if data.get(name) is not None}
     return msgspec.convert(fields | {"hostname": fields.get("hostname", "").lower()}, PortRule)
 
@@ -91,7 +92,7 @@ def _config_of(data: Input, old: BalancerConfig) -> BalancerConfig:
     """Return `old` updated with the fields in the request; null clears a field."""
     fields: dict[str, Any] = {}
     if "portRules" in data:
-        fields["port_rules"] = tuple(map(_rule_of, data["portRules"] or ()))
+        fields["port_rules"] = tuple(map(rule_of, data["portRules"] or ()))
     if "certificateIds" in data:
         fields["certificate_ids"] = tuple(dict.fromkeys(data["certificateIds"] or ()))
     if "defaultCertificateId" in data:

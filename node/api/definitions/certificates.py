@@ -15,6 +15,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     rows_of,
@@ -22,7 +23,6 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
-from node.api.definitions.stacks import environment_for_new
 from node.api.derived.processes import start_states
 from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
 from node.http.server.errors import ApiError

@@ -17,6 +17,7 @@ from node.api.definitions.common import (
     MACHINE_STATES,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     rows_of,
     unavailable_actions,
@@ -34,7 +35,6 @@ from node.api.definitions.definition import (
 )
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.keys import url_for_hosts
-from node.api.definitions.stacks import environment_for_new
 from node.capabilities.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
 from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKeys
 from node.config import is_loopback

@@ -15,7 +15,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id, parse_id
 from node.api.definitions.definition import Action, Field, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE, FieldFlag
-from node.model import Table
+from node.model import DEFAULT_ENVIRONMENT_ID, Table
 
 DEFAULT_STATES = (
     "activating", "active", "deactivating", "inactive", "purged", "purging", "registering", "removed", "removing",
@@ -172,3 +172,8 @@ def unavailable_actions(output: str, why: str, *names: str, input: str | None = 
     `input` and `output` are the API types of the request and response bodies.
     """
     return tuple(Action(name, input=input, output=output, later=why) for name in names)
+
+
+def environment_for_new(call: Call) -> int:
+    """Return the id of the environment in which to create a resource: the request's, or else the default one."""
+    return DEFAULT_ENVIRONMENT_ID if call.scope is None else call.scope

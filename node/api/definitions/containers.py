@@ -16,6 +16,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     no_rows,
@@ -29,7 +30,6 @@ from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values,
 from node.api.definitions.logs import CONTAINER_LOG_ACTION, LOG_FILE
 from node.api.definitions.lookups import LOOKUP
 from node.api.definitions.networking import labels_named
-from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
 from node.api.definitions.usage import USAGE_FILE
 from node.api.definitions.volumes import prepare_volumes
@@ -72,6 +72,7 @@ def _values(call: Call, row: Container) -> Values:
         "condition": condition,
         "createIndex": row.create_index or None,
         "dataVolumesFrom": _volume_providers(call, row),
+        "fileNotices": row.seen.file_notices or None,
         "environmentId": format_id("environment", row.stack_id),
         "deploymentUnitUuid": row.deployment_unit or None,
         "exitCause": None if host_message else exit_cause(row),
@@ -250,6 +251,11 @@ CONTAINER = Definition(
     fields={
         **_COMMON,
         **CONFIG_FIELDS,
+        "fileNotices": define(
+            "map[string]",
+            NULLABLE,
+            description="why its volumes differ from the project's files, by codes such as `kept`",
+        ),
         "completions": define(
             "int",
             is_filter=False,

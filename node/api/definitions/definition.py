@@ -155,11 +155,6 @@ class Action:
     """For actions that change nothing and give access to a websocket: returns the row to answer with."""
     answer: Callable[[Call, Any, Input], Awaitable[Any]] | None = None
     """For actions that do their own work, which may submit commands: returns the row to answer with, or a response."""
-    has_steps: bool = False
-    """Whether the input's `steps` are actions on services.
-
-    `command` then gets them as an iterator of their commands, which authorizes and validates each one in turn.
-    """
     later: str | None = None
     """If set, the action is unsupported and always refused; the text tells the client why.
 
@@ -200,6 +195,8 @@ class Definition:
     links: tuple[Relationship, ...] = ()
     files: tuple[File, ...] = ()
     actions: tuple[Action, ...] = ()
+    collection_actions: tuple[Action, ...] = ()
+    """The actions of `POST <collection>?action=<name>`. Their row is the one that the input names, or None."""
     acl: Mapping[Role, str] = field(default_factory=dict)
     """The HTTP methods that each role may use, as letters: `c` POST, `r` GET, `u` PUT, `d` DELETE.
 

@@ -9,10 +9,16 @@ import trio
 
 from node.api.calls.access import Access
 from node.api.calls.call import Call
-from node.api.definitions.common import common_fields, common_values, find_in, may_see_owned, rows_of
+from node.api.definitions.common import (
+    common_fields,
+    common_values,
+    environment_for_new,
+    find_in,
+    may_see_owned,
+    rows_of,
+)
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, FieldFlag
-from node.api.definitions.stacks import environment_for_new
 from node.commands import AddDnsProvider, RemoveDnsProvider
 from node.http.server.errors import ApiError
 from node.http.ssrf import is_internal, resolve_checked

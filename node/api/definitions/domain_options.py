@@ -67,7 +67,8 @@ OPTIONS_FIELD = define(
 def requested_domains(call: Call, data: Input, launch: LaunchConfig, row: Service | None = None) -> tuple[Domain, ...]:
     """Return a service's domains after the validated request `data`; `row` supplies the field that it omits."""
     domains = _parse_domains(data, launch, row.domains if row else ())
-    check_certificates(call.state, (row or call.state.stacks[data["environmentId"]]).environment_id, domains)
+    if owner := row or call.state.stacks.get(data["environmentId"]):  # Those of a spec are checked with its plan.
+        check_certificates(call.state, owner.environment_id, domains)
     return domains
 
 

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     rows_of,
@@ -26,7 +27,6 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, FieldFlag
 from node.api.definitions.settings import read_api_host
-from node.api.definitions.stacks import environment_for_new
 from node.auth.access import issuer_role, key_caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey

@@ -149,8 +149,13 @@ _STACKS = (
             "map[string]", CREATE, description="the variables to add or change; the others keep their values"
         ),
         externalId=define("string", CREATE),
+        keepOld=define(
+            "boolean", CREATE, description="whether a release keeps the old containers until `finishupgrade`"
+        ),
         rancherCompose=define("string", CREATE, is_private=True),
-        releaseKey=replace(RELEASE_KEY, description="makes it a release with this key, which needs no confirmation"),
+        releaseKey=replace(
+            RELEASE_KEY, description="makes it a release with this key, which is rolled back if it fails"
+        ),
     ),
     _input_type(
         "servicesPortRange",

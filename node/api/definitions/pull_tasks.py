@@ -10,6 +10,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     rows_of,
@@ -17,7 +18,6 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, REQUIRED
-from node.api.definitions.stacks import environment_for_new
 from node.commands import CreatePullTask
 from node.model import HostPull, PullTask
 from node.state.confinement import allows_host_privileges

@@ -14,6 +14,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     rows_of,
@@ -21,7 +22,6 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
-from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.storage import all_images
 from node.api.derived.processes import start_states
 from node.api.derived.rows import Image

@@ -1,30 +1,23 @@
-"""The API of releases: a stack's actions `release` and `restorerelease`, and the entries of its link `releases`.
-
-The steps of a release are ordinary actions on services. They are authorized and validated as if they were sent one by
-one, and are then applied together.
-"""
+"""The API of releases: the entries of a stack's link `releases`, and its action `restorerelease`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, get_args
 
-import trio
 from msgspec.structs import replace
 
 from node import commands as c
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.definition import Deferred, Definition, Input, Values, define
-from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
-from node.capabilities.redeploys.port_checks import find_closed_port
+from node.api.definitions.definition import Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.capabilities.redeploys.rollbacks import StackView, plan_rollback, rollback_target
 from node.compose.project import HASH
 from node.http.server.errors import ApiError
-from node.model import GitCommit, Release, ReleasedService, ReleaseState, Service, Stack
+from node.model import Release, ReleasedService, ReleaseState, Service, Stack
 from node.state.launch_history import version_numbered
 from node.state.resources.volume_aliases import aliases_in
 from node.state.rules.kept_data import data_name
-from node.state.rules.privileges import PULL_LABEL
-from node.state.tables.releases import differing_fields, latest_number, snapshot_service, supports_releases
+from node.state.tables.releases import differing_fields, latest_number, snapshot_service
 from node.state.units import launches_of
 
 RELEASE_KEY = define(
@@ -48,12 +41,6 @@ class ReleaseRow(NamedTuple):
 
     stack: Stack
     release: Release
-
-
-def can_release(call: Call, stack: Stack) -> bool:
-    """Return whether a stack can be deployed by releases."""
-    rows = call.index.services_of_stack.get(stack.id, ())
-    return supports_releases(sum(each.removed is None for each in rows))
 
 
 def release_summary(release: Release) -> Values:
@@ -122,58 +109,6 @@ def _launch_changes(row: Service | None, *numbers: int) -> Iterator[str]:
         one, other = (replace(each, image_uuid="", labels=each.labels | {HASH: ""}) for each in pair)
         names = (name for name in one.__struct_fields__ if getattr(one, name) != getattr(other, name))
         yield from ("files or secrets" if name == "secrets" else name.replace("_", " ") for name in names)
-
-
-def deploy(call: Call, stack: Stack, data: Input) -> Deferred:
-    """Return the command of the action `release`."""
-
-    async def build(access: object) -> c.DeployRelease:
-        changes, retired = list[c.ServiceCommand](), []
-        for command in data["steps"]:
-            await trio.lowlevel.checkpoint()
-            if not isinstance(command, c.ServiceCommand):
-                raise ApiError("InvalidOption", "a release upgrades services only in place", field="steps")
-            row = call.state.services[command.id]
-            # A stopped container keeps its ports, which a renamed service needs.
-            has_ports = any(each.ports for each in launches_of(row.launch, row.sidekicks))
-            if isinstance(command, c.RemoveService) and not has_ports:
-                retired.append(row.id)
-            elif isinstance(command, c.UpgradeService) and not data.get("pull"):
-                changes.append(_with_running_digests(command, row))
-            else:
-                changes.append(command)
-        if closed := await find_closed_port(StackView(call.state, stack), changes, call.node.is_port_closed):
-            raise ApiError("Conflict", closed)
-        commit = _commit_of(call, data)
-        return c.DeployRelease(
-            id=stack.id,
-            key=data.get("key") or call.new_uuid(),
-            commit=commit.id,
-            commit_author=commit.author,
-            commit_subject=commit.subject,
-            changes=tuple(changes),
-            retired=tuple(retired),
-            is_isolated=data.get("isolated"),
-            patience_ms=1000 * (data.get("timeout") or 0),
-        )
-
-    return build
-
-
-def _commit_of(call: Call, data: Input) -> GitCommit:
-    """Return the commit of a release: that of the git deployment which makes it, or else what the client says."""
-    if call.caller.deployment is None:
-        return GitCommit(id=data.get("commit") or "")
-    commit = call.state.git_sources[call.caller.deployment[0]].deployments[-1].commit
-    return replace(commit, id=commit.id[:12])
-
-
-def _with_running_digests(command: c.UpgradeService, row: Service) -> c.UpgradeService:
-    """Keep the digests that a service has for its tags: the registry's latest may be one that was rolled back."""
-    launches = launches_of(command.launch, command.sidekicks or ())
-    pulled = {each.image for each in launches if each.labels.get(PULL_LABEL) == "always"}
-    kept = {image: build for image, build in row.builds.items() if build.digest and image not in pulled}
-    return replace(command, builds=kept | command.builds)
 
 
 def _data_refusal(view: StackView, target: Release, unmounts: Mapping[str, Sequence[str]]) -> ApiError:
@@ -263,31 +198,6 @@ RELEASES = (
         identify=lambda row: None,
         values=_values,
         is_ephemeral=True,
-    ),
-    Definition(
-        id="releaseStep",
-        plural="releaseSteps",
-        fields={
-            "action": define(
-                "enum", CREATE | REQUIRED, options=("activate", "remove", "setservicelinks", "update", "upgrade")
-            ),
-            "input": define("json", CREATE | NULLABLE, is_private=True, description="the input of that action"),
-            "serviceId": define("string", CREATE | REQUIRED, max_length=32),
-        },
-        acl={"admin": "c", "project": "c"},
-    ),
-    Definition(
-        id="releaseInput",
-        plural="releaseInputs",
-        fields={
-            "commit": define("string", CREATE | NULLABLE, max_length=80, valid_chars="a-z0-9-"),
-            "isolated": define("boolean", CREATE | NULLABLE),
-            "key": RELEASE_KEY,
-            "pull": define("boolean", CREATE, description="whether upgrades resolve the tags of unchanged images anew"),
-            "steps": define("array[releaseStep]", CREATE),
-            "timeout": PATIENCE,
-        },
-        acl={"admin": "c", "project": "c"},
     ),
     Definition(
         id="restoreReleaseInput",

@@ -1,7 +1,5 @@
 """The API resource `secret`: an encrypted value that containers get as a file.  Values are never returned."""
 
-import base64
-
 import msgspec
 from msgspec.structs import replace
 
@@ -11,6 +9,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     rows_of,
@@ -18,19 +17,16 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
-from node.api.definitions.stacks import environment_for_new
+from node.api.definitions.stack_secrets import MAX_BASE64, read_value
 from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
-from node.http.server.errors import ApiError
 from node.model import Secret
 from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
 from node.state.rules.engine import MAX_UID
-from node.state.secrets import MAX_VALUE_BYTES
 from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS
 
 NO_VALUE = "its value is lost, because the last host that could read it is gone: set it again"
 """The message shown on a secret that no host can decrypt any more."""
-_MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4
 _ACTIVE = frozenset({"active"})
 
 
@@ -46,18 +42,8 @@ def _values(call: Call, row: Secret) -> Values:
     return {**values, "value": None, "version": row.version}
 
 
-def _read_value(data: Input) -> bytes:
-    try:
-        value = base64.b64decode(data["value"], validate=True)
-    except ValueError:
-        raise ApiError("InvalidFormat", "expected base64 in one line, as from `base64 -w0`", field="value") from None
-    if len(value) > MAX_VALUE_BYTES:
-        raise ApiError("MaxLengthExceeded", f"a secret has at most {MAX_VALUE_BYTES // 1024} KiB", field="value")
-    return value
-
-
 def _create(call: Call, data: Input) -> Creation:
-    value, uuid, environment_id = _read_value(data), call.new_uuid(), environment_for_new(call)
+    value, uuid, environment_id = read_value(data), call.new_uuid(), environment_for_new(call)
 
     async def seal(access: Access) -> AnyCommand:
         return CreateSecret(
@@ -80,7 +66,7 @@ def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
     command = UpdateSecret(id=row.id, description=text_or_keep(data, "description"))
     if data.get("value") is None:
         return command
-    value = _read_value(data)
+    value = read_value(data)
 
     async def seal(access: Access) -> AnyCommand:
         same_as = row.version if await call.node.comparer.has_value(row, value) else None
@@ -91,7 +77,7 @@ def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
 
 
 async def _compare(call: Call, row: Secret, data: Input) -> Comparison:
-    is_equal = await call.node.comparer.has_value(row, _read_value(data))
+    is_equal = await call.node.comparer.has_value(row, read_value(data))
     if is_equal is None:
         raise Unavailable(f"no host that can read the secret {row.name} answers: see `node host ls`", 2.0)
     return Comparison(is_equal)
@@ -111,7 +97,7 @@ SECRET = Definition(
         "value": define(
             "password",
             CREATE | UPDATE | NULLABLE | REQUIRED,
-            max_length=_MAX_BASE64,
+            max_length=MAX_BASE64,
             is_filter=False,
             description="the secret's value, in base64; never returned",
         ),
@@ -141,7 +127,7 @@ SECRET_COMPARISON_INPUT = Definition(
         "value": define(
             "password",
             CREATE | REQUIRED,
-            max_length=_MAX_BASE64,
+            max_length=MAX_BASE64,
             description="the value to compare with the secret's, in base64",
         )
     },

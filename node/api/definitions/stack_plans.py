@@ -134,8 +134,9 @@ def _fill(
     others = (_versions(before, after, each) for each in changes if each not in own)
     # Objections to other rows, such as the stack and its secrets, concern all services of the files.
     shared = list(dict.fromkeys(protection.objections(after, others)))
+    named = {each.lower() for each in command.named} if isinstance(command, UpgradeStack) else None
     for row in rows:
-        is_named = isinstance(command, CreateStack) or row.name.lower() in map(str.lower, command.links)
+        is_named = named is None or row.name.lower() in named
         objections = [
             *protection.objections(after, [(before.services.get(row.id), row)]),
             *(shared if is_named else ()),

@@ -1,18 +1,21 @@
-"""Validates the answers to a catalog template's questions, and stores passwords and inline configs as secrets.
+"""The secrets that a deployment stores: those of a spec, and the passwords and inline configs of compose files.
 
 The secrets are part of the stack's own command, so a refused request or a dry run stores none.  No error message quotes
 an answer.  docs/guides/catalog.md, "Passwords among the answers", has the rules.
 """
 
+import base64
 import hashlib
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 
 import trio
 
 from node.api.calls.call import Call
+from node.api.definitions.common import environment_for_new
+from node.api.definitions.definition import Input
 from node.commands import StackSecret
 from node.compose.project import RANCHER_FILE, ComposeFiles, Project, with_launches, with_secret_names
 from node.http.server.errors import ApiError
@@ -21,10 +24,39 @@ from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
 from node.runtime.checkpoints import off_loop
 from node.state.rules.secret_references import parse_reference, reference_to
+from node.state.secrets import MAX_VALUE_BYTES
+from node.state.tables.releases import describe_rival
 from node.state.tables.secret_files import secrets_by_name
 from node.state.units import launches_of
 lazy from node.compose.document import ComposeError
 lazy from node.compose.questions import AnswerError, check_answers, read_questions
+
+MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4
+
+
+def read_value(data: Input) -> bytes:
+    """Decode the `value` of a secret in a request."""
+    try:
+        value = base64.b64decode(data.get("value", "?"), validate=True)
+    except ValueError:
+        raise ApiError("InvalidFormat", "expected base64 in one line, as from `base64 -w0`", field="value") from None
+    if len(value) > MAX_VALUE_BYTES:
+        raise ApiError("MaxLengthExceeded", f"a secret has at most {MAX_VALUE_BYTES // 1024} KiB", field="value")
+    return value
+
+
+async def seal_own_values(call: Call, stack: str, given: Iterable[Input]) -> list[StackSecret]:
+    """Encrypt the `secrets` of a spec. They belong to the environment, and outlast the stack."""
+    environment_id, found = environment_for_new(call), []
+    known = secrets_by_name(call.state, environment_id)
+    for each in given:
+        if (row := known.get(each["name"])) and not each["replaces"]:
+            raise ApiError("Conflict", describe_rival(stack), field="secrets")
+        uuid = row.uuid if row else call.new_uuid()
+        secret = await call.node.access.seal(environment_id, read_value(each), file_purpose(uuid))
+        found.append(StackSecret(uuid=uuid, name=each["name"], secret=secret, is_owned=False))
+        await trio.lowlevel.checkpoint()
+    return found
 
 
 def _check_answers(files: StackFiles, before: Mapping[str, str]) -> dict[str, bool]:
@@ -142,6 +174,7 @@ class StackSecrets:
         Each secret's name contains a hash of its content, so changing a config upgrades the services that use it.
         """
         names = {name: self._name_config(name, text) for name, text in project.secrets.items() if text is not None}
+        project = replace(project, secrets={name: value for name, (value, _) in self._new.items()})
         return with_launches(project, lambda service, launch: with_secret_names(launch, names)) if names else project
 
     def _name_config(self, name: str, content: bytes) -> str:

@@ -6,6 +6,8 @@ In Python names, "environment" means something else: the isolated set of hosts t
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import (
@@ -15,6 +17,7 @@ from node.api.definitions.common import (
     account_of,
     common_fields,
     common_values,
+    environment_for_new,
     find_in,
     may_see_owned,
     rows_of,
@@ -24,9 +27,10 @@ from node.api.definitions.composing import COMPOSE_ARCHIVE, EXPORT_CONFIG
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.logs import LOG_FILE, STACK_LOG_ACTION
-from node.api.definitions.releases import ReleaseRow, can_release, deploy, release_summary, restore
+from node.api.definitions.releases import RELEASE_KEY, ReleaseRow, release_summary, restore
 from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
+from node.api.definitions.stack_specs import APPLY, PLAN
 from node.api.derived.conditions import CONDITION, Condition, describe_troubles, service_condition, stack_condition
 from node.api.derived.processes import NO_WAY_BACK, start_states
 from node.commands import (
@@ -35,25 +39,18 @@ from node.commands import (
     ChangeStackUpgrade,
     CreateStack,
     DeactivateService,
-    DeployRelease,
     RedeployStack,
     RemoveStack,
     UpdateStack,
     UpgradeMove,
-    UpgradeStack,
 )
 from node.http.server.errors import ApiError
-from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
+from node.model import Service, ServiceState, Stack
 from node.state.rules.networks import ISOLATION_SETTING
 from node.state.service_states import OPEN_UPGRADE_STATES, states_allowing, upgrade_state
 from node.state.tables.redeploys import next_number
 
 _OUTPUTS = "outputs of a stack are not built"
-
-
-def environment_for_new(call: Call) -> int:
-    """Return the id of the environment in which to create a resource: the request's, or else the default one."""
-    return DEFAULT_ENVIRONMENT_ID if call.scope is None else call.scope
 
 
 def _services(call: Call, row: Stack) -> Sequence[Service]:
@@ -143,12 +140,7 @@ def _is_isolated_by_default(call: Call, data: Input) -> bool:
 
 
 def _upgrade(call: Call, row: Stack, data: Input) -> Deferred:
-    async def build(access: object) -> UpgradeStack | DeployRelease:
-        key = data.get("releaseKey")
-        upgrade = await upgrade_by_files(call, row, data, is_release=bool(key))
-        return DeployRelease(id=row.id, key=key, upgrade=upgrade) if key else upgrade
-
-    return build
+    return lambda access: upgrade_by_files(call, row, data)
 
 
 def _update(call: Call, row: Stack, data: Input) -> UpdateStack:
@@ -198,6 +190,7 @@ _FIELDS = {
     "rancherCompose": define("string", CREATE, is_filter=False, is_private=True),
     "redeploy": define("redeploy", NULLABLE, description="the progress of the latest redeploy; null if there was none"),
     "release": define("releaseSummary", NULLABLE, description="the latest release; null if there was none"),
+    "releaseKey": replace(RELEASE_KEY, is_filter=False, description="with it, starting the files is a release"),
     "startOnCreate": define("boolean", CREATE | NULLABLE, is_filter=False),
     "warnings": define(
         "array[string]",
@@ -251,15 +244,6 @@ STACK = Definition(
             command=lambda call, row, data: RedeployStack(id=row.id, is_forced=row.id in call.state.git_sources),
         ),
         Action(
-            "release",
-            _LIVE_STATES,
-            input="releaseInput",
-            output="environment",
-            command=deploy,
-            has_steps=True,
-            when=can_release,
-        ),
-        Action(
             "restorerelease",
             _LIVE_STATES,
             input="restoreReleaseInput",
@@ -275,6 +259,7 @@ STACK = Definition(
         Action("addoutputs", input="addOutputsInput", output="environment", later=_OUTPUTS),
         EXPORT_CONFIG,
     ),
+    collection_actions=(APPLY, PLAN),
     acl={"admin": "crud", "project": "crud"},
     rows=rows_of("stacks"),
     find=find_in("stacks"),

@@ -9,10 +9,17 @@ from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.backup_repositories import find_volumes
-from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
+from node.api.definitions.common import (
+    account_of,
+    common_fields,
+    common_values,
+    environment_for_new,
+    find_in,
+    may_see_owned,
+    rows_of,
+)
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
-from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume, safest_mode, schedule_of
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError

@@ -15,7 +15,7 @@ from node.api.calls.times import parse_date
 from node.api.definitions import BY_ID
 from node.api.definitions.definition import Definition, Field, Input
 from node.api.definitions.rights import ADMIN_ROLES
-from node.http.server.errors import ApiError
+from node.http.server.errors import ApiError, errors_named
 from node.state.rules.bounds import MAX_VALUES
 
 Mode = Literal["create", "update"]
@@ -92,7 +92,8 @@ def convert(type_: str, value: Any, name: str, spec: Field, call: Call) -> Any:
     definition = BY_ID.get(type_)
     if definition is None or not isinstance(value, Mapping):
         raise _invalid_type(name, f"an object of type {type_}", value)
-    return read_input(definition, value, "create", call)
+    with errors_named(value.get("name")):
+        return read_input(definition, value, "create", call)
 
 
 def _convert_wrapped(wrapper: str, inner: str, value: Any, name: str, spec: Field, call: Call) -> Any:

@@ -18,6 +18,8 @@ from node.api.calls.ids import format_id
 from node.api.definitions import BY_ID, definition_for_changes, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Effect, File, Input
 from node.api.definitions.rights import ACTIONS_FOR_ALL_ROLES, may_act
+from node.api.definitions.stack_specs import find_stack
+from node.api.definitions.stacks import STACK
 from node.api.resources.caching import serialize
 from node.api.resources.inputs import read_input
 from node.api.resources.listing import Params, list_rows, render_with_includes, values_named
@@ -41,7 +43,7 @@ from node.commands import AnyCommand, CreateEnvironment, UpdateEnvironment, Upda
 from node.http.server.errors import ApiError
 from node.http.server.messages import Response
 from node.model import RefusedError
-from node.runtime.checkpoints import finish
+from node.runtime.checkpoints import finish, off_loop
 
 _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
     CreateEnvironment: "environment",
@@ -236,8 +238,6 @@ def plan_action(
         detail = f"{action.name} is possible on some {definition.plural} in state {states}; this one is {state}"
         raise ApiError("Conflict", detail)
     wanted = _action_input(call, definition, action, data)
-    if action.has_steps:
-        wanted["steps"] = (_plan_step(call, each) for each in wanted.get("steps") or ())
     if action.command is not None:
         return Submission(action.command(call, row, wanted), definition, row, action.status, {})
     if action.access is not None:
@@ -245,12 +245,27 @@ def plan_action(
     return Operation(action, wanted, definition, row)
 
 
-def _plan_step(call: Call, step: Input) -> object:
-    """Return the command of one step, or None if it has none.  The audit entry of the whole request covers it."""
-    if not isinstance(body := step.get("input") or {}, dict):
-        raise ApiError("InvalidFormat", "the input of a step is an object", field="input")
-    planned = plan_action(call, lambda *_: None, BY_ID["service"], step["serviceId"], step["action"], body)
-    return planned.command if isinstance(planned, Submission) else None
+async def plan_spec(call: Call, record: Recorder, name: str, data: Mapping[str, Any]) -> Submission | Operation:
+    """Plan POST /environments?action=NAME, whose input is a stack spec.
+
+    `apply` needs the right to change the stack, or to create it. `plan` only compares what the caller may read.
+    """
+    require_permission(call, STACK, "r", "GET")
+    action = next((one for one in STACK.collection_actions if one.name == name.lower()), None)
+    if action is None:
+        raise ApiError("InvalidAction", f"the collection of stacks has no action {name[:60]}")
+    if (row := find_stack(call, data.get("name"))) is not None:
+        row = find_row(call, STACK, format_id(STACK.id, row.id) or "")
+    record(STACK, action.name, row)
+    if action.command is not None and row is not None:
+        _check_may_act(call, STACK, action, row)
+    elif action.command is not None:
+        require_permission(call, STACK, "c", "POST")
+        _check_confinement(call, STACK, "create")
+    wanted = await off_loop(lambda: _action_input(call, STACK, action, data))
+    if action.command is None:
+        return Operation(action, wanted, STACK, row)
+    return Submission(action.command(call, row, wanted), STACK, row, action.status, {})
 
 
 def _check_may_act(call: Call, definition: Definition, action: Action, row: Any) -> None:

@@ -116,7 +116,7 @@ _HOST_REMOVAL = (
 )
 _PERIOD = (_parameter("period", "query", {"type": "string", "enum": ["hour", "day"]}, "How far to look back."),)
 _OWN_PARAMETERS = {
-    **dict.fromkeys(("createEnvironment", "upgradeEnvironment"), (*_PLAN, *_COMPOSE)),
+    **dict.fromkeys(("createEnvironment", "upgradeEnvironment", "applyEnvironment"), (*_PLAN, *_COMPOSE)),
     "createService": _COMPOSE,
     **dict.fromkeys(("deleteHost", "removeHost"), _HOST_REMOVAL),
     **{f"getUsageOf{each}": _PERIOD for each in ("Host", "Container", "Service", "LoadBalancerService")},
@@ -153,7 +153,7 @@ def build_document() -> Json:
     paths: Json = {"/v1/token": {"post": {**login, "security": []}}}
     for definition in served:
         for suffix, method, operation in _operations(definition, schemas):
-            shared = _parameters("id", "X-API-Project-Id") if suffix else _parameters("X-API-Project-Id")
+            shared = _parameters("id", "X-API-Project-Id") if "{id}" in suffix else _parameters("X-API-Project-Id")
             item = paths.setdefault(f"/v1/{definition.plural.lower()}{suffix}", {"parameters": shared})
             item[method] = {"tags": [definition.plural], **operation}
             _add_own_parameters(item[method], schemas)
@@ -343,6 +343,8 @@ def _operations(definition: Definition, schemas: _Schemas) -> Iterator[tuple[str
     for action in definition.actions:
         if action.later is None and action.name != "update":  # PUT does the same as the action `update`.
             yield f"/{{id}}/actions/{action.name}", "post", _action(definition, action, schemas)
+    for action in definition.collection_actions:
+        yield f"/actions/{action.name}", "post", _action(definition, action, schemas)
     if definition.rows is not None:
         yield from _links(definition, schemas)
 

@@ -66,6 +66,8 @@ def parse_path(path: str) -> ResourcePath:
         scope, rest = rest[1], rest[2:]
     if len(rest) == 4 and all(rest) and rest[2].lower() == "actions":
         return ResourcePath("v1", scope, rest[0], rest[1], action=rest[3])
+    if len(rest) == 3 and all(rest) and rest[1].lower() == "actions":
+        return ResourcePath("v1", scope, rest[0], action=rest[2])
     if len(rest) > 3 or not all(rest):
         raise ApiError("Not Found")
     type_, identity, link = (*rest, None, None, None)[:3]
@@ -98,14 +100,14 @@ def method_of(request: Request, params: list[tuple[str, str]]) -> str:
     return method
 
 
-def parse_body(request: Request, params: list[tuple[str, str]]) -> dict[str, Any]:
+def parse_body(request: Request, params: list[tuple[str, str]], max_values: int = MAX_BODY_VALUES) -> dict[str, Any]:
     """Parse a JSON or form body, and return its fields merged over the query's `params`.
 
     An empty body or `null` contributes no fields. Raises ApiError if the body is invalid.
     """
     if _is_form(request):
         return {**_flatten(params), **_flatten(_parse_form(request.body))}
-    return {**_flatten(params), **_parse_json(request.body)}
+    return {**_flatten(params), **_parse_json(request.body, max_values)}
 
 
 def _is_form(request: Request) -> bool:
@@ -133,10 +135,10 @@ def _flatten(params: list[tuple[str, str]]) -> dict[str, Any]:
     return found
 
 
-def _parse_json(body: bytes) -> Mapping[str, Any]:
+def _parse_json(body: bytes, max_values: int) -> Mapping[str, Any]:
     if not body.strip():
         return {}
-    _check_cost(_without_strings(body))
+    _check_cost(_without_strings(body), max_values)
     try:
         value = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -148,15 +150,15 @@ def _parse_json(body: bytes) -> Mapping[str, Any]:
     return value
 
 
-def _check_cost(outside: bytes) -> None:
+def _check_cost(outside: bytes, max_values: int) -> None:
     """Refuse JSON that takes long to parse; `outside` is the body without its strings."""
     if is_deeper(outside, MAX_JSON_DEPTH):
         raise ApiError(
             "InvalidBodyContent",
             f"the JSON is nested deeper than {MAX_JSON_DEPTH} levels, or its brackets do not match",
         )
-    if sum(map(outside.count, (b"[", b"{", b","))) > MAX_BODY_VALUES:
-        raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_BODY_VALUES} values")
+    if sum(map(outside.count, (b"[", b"{", b","))) > max_values:
+        raise ApiError("InvalidBodyContent", f"the JSON has more than {max_values} values")
     words = outside.count(b"true") + outside.count(b"false")  # Their `e` is no exponent.
     if len(outside) - len(outside.translate(None, delete=b".eE")) - words > MAX_FRACTIONS:
         raise ApiError("InvalidBodyContent", f"the JSON has more than {MAX_FRACTIONS} fractions and exponents")

@@ -65,7 +65,11 @@ def render_schema(call: Call, definition: Definition) -> Json:
             for action in definition.actions
             if may_act(definition, action, role)
         },
-        "collectionActions": {},
+        "collectionActions": {
+            action.name: {"input": action.input, "output": action.output}
+            for action in definition.collection_actions
+            if action.command is None or may_act(definition, action, role)
+        },
         "collectionFields": {},
         "collectionMethods": [name for letter, name in (("r", "GET"), ("c", "POST")) if letter in letters],
         "resourceMethods": ["GET", *(name for letter, name in (("u", "PUT"), ("d", "DELETE")) if letter in letters)],

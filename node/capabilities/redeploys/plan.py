@@ -1,14 +1,13 @@
 """Plans a stack's redeploy: pull its image tags again, then upgrade the services whose images have changed.
 
-Pure. The upgrades are one release. In a stack that is too large for releases, services are upgraded one by one
-instead, and each upgrade stays unconfirmed until a later redeploy finds a newer image.
+Pure. The upgrades are one release.
 """
 
 from collections.abc import Iterator, Sequence
 from typing import Literal
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from node.commands import AdvanceRedeploy, CreatePullTask, DeployRelease, FinishUpgrade, UpgradeService
 from node.model import (
@@ -29,7 +28,6 @@ from node.state.rules.clashes import can_start_first
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.tables.redeploys import next_number
-from node.state.tables.releases import supports_releases
 
 MIN_GAP_MS = 3000
 """Least time between two redeploys of a stack, so that callers can flood neither the Raft log nor a registry."""
@@ -37,8 +35,6 @@ LONGEST_MS = 3_600_000
 """Time limit of a redeploy; the services that are not done by then are marked as failed."""
 INTERVAL_MS = 1000
 """Default pause between two batches of a service's rolling upgrade."""
-ROLL_BACK_AFTER_MS = 300_000
-"""Default time after which a stuck upgrade is rolled back, since nobody attends a redeploy."""
 MONITOR_MS = 5000
 """Default time for which an upgrade watches new containers for failure."""
 
@@ -83,15 +79,12 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
     own = (row for row in state.pull_tasks.values() if row.environment_id == stack.environment_id)
     # Names can be forged.
     pulls = {row.image: row for row in own if row.name == name and row.created >= redeploy.began}
-    for row in (row for row in left if str(row.id) not in redeploy.steps and STATE_TRAITS[row.state].runs):
+    for row in (row for row in left if STATE_TRAITS[row.state].runs):
         for image in (each for each in _tags_of(row) if _needs_pull(pulls.get(each))):
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
             pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
             return RedeployMove(row, replace(pull, spares_host_login=spares_host_login(state, row)))
-    if not supports_releases(len(services)):
-        return next(filter(None, (_plan_service(row, redeploy, left, pulls) for row in left)), None)
-    moves = [_plan_service(row, redeploy, (), pulls) for row in left]
-    return _as_release(stack, name, moves)
+    return _as_release(stack, name, [_plan_service(row, redeploy, pulls) for row in left])
 
 
 def _as_release(stack: Stack, key: str, moves: Sequence[RedeployMove | None]) -> RedeployMove | None:
@@ -103,10 +96,7 @@ def _as_release(stack: Stack, key: str, moves: Sequence[RedeployMove | None]) ->
     for move in known:
         if not isinstance(move.command, UpgradeService):
             return move
-        # Only the release decides about a rollback, since it spares services that have started on their data.
-        pace = move.service.pace or UsualPace(start_first=can_start_first(move.service, ()), start_together=True)
-        order = {"start_first": pace.start_first, "start_together": pace.start_together}
-        upgrades.append(replace(move.command, roll_back_after_ms=None, **order))
+        upgrades.append(move.command)
     if len(known) < len(moves):
         return None
     return RedeployMove(known[0].service, DeployRelease(id=stack.id, key=key, changes=tuple(upgrades)))
@@ -126,8 +116,7 @@ def outcome(row: Service, status: RedeployStatus, message: str = "") -> Redeploy
 
 
 def _is_open(redeploy: Redeploy, row: Service) -> bool:
-    step = redeploy.steps.get(str(row.id))
-    return row.removed is None if step is None else step.status == "upgrading"
+    return row.removed is None and str(row.id) not in redeploy.steps
 
 
 def _tags_of(row: Service) -> list[str]:
@@ -142,15 +131,11 @@ def _needs_pull(task: PullTask | None) -> bool:
     return task.mode == "cached" and all(each.status == "done" and each.build is None for each in task.hosts)
 
 
-def _plan_service(
-    row: Service, redeploy: Redeploy, left: Sequence[Service], pulls: dict[str, PullTask]
-) -> RedeployMove | None:
-    if (step := redeploy.steps.get(str(row.id))) is not None:
-        return _watch(row, step)
+def _plan_service(row: Service, redeploy: Redeploy, pulls: dict[str, PullTask]) -> RedeployMove | None:
     if not STATE_TRAITS[row.state].runs:
         return outcome(row, "stopped")
     needed = {name.lower() for name in row.depends_on}
-    if any(pulls[each].finished is None for each in _tags_of(row)) or any(each.name.lower() in needed for each in left):
+    if any(pulls[each].finished is None for each in _tags_of(row)):
         return None
     builds = dict(row.builds)
     for image in _tags_of(row):
@@ -160,9 +145,6 @@ def _plan_service(
     failed = [each.name for each in redeploy.steps.values() if each.status == "failed" and each.name.lower() in needed]
     if builds != row.builds:
         return outcome(row, "failed", f"it depends on {failed[0]}, which failed") if failed else _upgrade(row, builds)
-    if row.state == "upgrading" and row.upgrade is not None and row.upgrade.roll_back_after_ms is not None:
-        # An earlier leader may have begun it.
-        return RedeployMove(row, step=RedeployStep(name=row.name, status="upgrading", stamp=row.upgrade.previous_stamp))
     if row.state == "upgrading" and row.failing_since is not None and row.mended_at is None:
         return outcome(row, "failed", f"it has this image already, and does not serve: {row.message}")
     if row.schedule is not None and not row.builds and is_mutable_tag(row.launch.image):
@@ -190,26 +172,7 @@ def _upgrade(row: Service, builds: dict[str, ImageBuild]) -> RedeployMove | None
         return RedeployMove(row, FinishUpgrade(id=row.id))
     if row.state == "finishing-upgrade" or is_rollback_progressing(row):
         return None
-    pace = row.pace or UsualPace(interval_ms=INTERVAL_MS)
-    command = UpgradeService(
-        id=row.id,
-        launch=row.launch,
-        builds=builds,
-        batch_size=pace.batch_size,
-        interval_ms=pace.interval_ms,
-        start_first=pace.start_first,
-        roll_back_after_ms=pace.roll_back_after_ms or ROLL_BACK_AFTER_MS,
-        monitor_ms=pace.monitor_ms or MONITOR_MS,
-    )
-    stamp = row.version_stamp if row.upgrade is None else row.upgrade.previous_stamp
-    return RedeployMove(row, command, RedeployStep(name=row.name, status="upgrading", stamp=stamp))
-
-
-def _watch(row: Service, step: RedeployStep) -> RedeployMove | None:
-    if row.state == "upgrading" or is_rollback_progressing(row):
-        return None
-    if row.upgrade_failure or row.version_stamp == step.stamp:
-        return outcome(row, "failed", row.upgrade_failure or "the upgrade was rolled back")
-    if row.state in ("canceling-upgrade", "canceled-upgrade", "removing", "removed"):
-        return outcome(row, "failed", f"it is {row.state}")
-    return outcome(row, "upgraded")
+    # Only the release decides about a rollback, since it spares services that have started on their data.
+    pace = row.pace or UsualPace(interval_ms=INTERVAL_MS, start_first=can_start_first(row, ()), start_together=True)
+    own = asdict(replace(pace, roll_back_after_ms=None, monitor_ms=pace.monitor_ms or MONITOR_MS))
+    return RedeployMove(row, UpgradeService(id=row.id, launch=row.launch, builds=builds, **own))

@@ -82,7 +82,8 @@ def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | N
         removals = (c.RemoveService(id=each) for each in release.retired if each in view.services)
         notes = _describe_other_files(view), _describe_old_files(view, watched), _describe_kept_secrets(view, release)
         warning = "; ".join(filter(None, (*notes, _describe_early_crashes(view, release, watched))))
-        return ReleaseStep(replace(step, state="succeeded", message=warning, changes=(*confirmations, *removals)))
+        changes = (*(() if release.awaits_confirmation else confirmations), *removals)
+        return ReleaseStep(replace(step, state="succeeded", message=warning, changes=changes))
     if (ready := sum(is_container_ready(each) for row in watched for each in view.present(row))) > release.ready:
         return ReleaseStep(replace(step, ready=ready))
     failure = _find_broken_container(view, release, waiting, now) or _find_stuck_service(view, release, waiting, now)

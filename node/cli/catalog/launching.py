@@ -2,16 +2,14 @@
 
 import shlex
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+import uuid
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
 from node.cli.balancer_reloads import wait_for_domains
 from node.cli.client import ApiFailure
-from node.cli.compose.jobs import Job, run_jobs
-from node.cli.compose.report import Report, render_planned
-from node.cli.compose.stack import RemoteStack
-from node.cli.errors import CliError, Interrupted
+from node.cli.compose.report import render_planned
 from node.cli.output import clean
 from node.cli.releasing import follow_release
 from node.cli.session import ApiSession
@@ -34,8 +32,7 @@ class TemplateLaunch:
     answers: Mapping[str, str]
     stack_id: str | None = None
     """The id of the stack to upgrade; None creates a new one."""
-    release_key: str | None = None
-    """The key of the release that an upgrade becomes; None if the stack cannot have releases."""
+    release_key: str = field(default_factory=lambda: str(uuid.uuid4()))
 
     def send(self, **params: str) -> Json:
         """Ask the API to create or upgrade the stack, and return its response.
@@ -44,11 +41,15 @@ class TemplateLaunch:
         """
         files = self.version["files"]
         body = {"dockerCompose": files[DOCKER_FILE], "rancherCompose": files[RANCHER_FILE]}
-        body |= {"environment": dict(self.answers), "externalId": self.version["externalId"]}
+        body |= {
+            "environment": dict(self.answers),
+            "externalId": self.version["externalId"],
+            "releaseKey": self.release_key,
+        }
         if self.stack_id is None:
             body |= {"name": self.name, "startOnCreate": True}
         else:
-            params["action"], body["releaseKey"] = "upgrade", self.release_key
+            params["action"] = "upgrade"
         try:
             return self.session.client.post(self.session.path("stack", self.stack_id), body, params=params)
         except ApiFailure as failure:
@@ -71,12 +72,11 @@ class TemplateLaunch:
         return {name: value for name, value in pairs if self.answers.get(name) == value}
 
 
-def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool = False) -> None:
+def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool) -> None:
     """Show the plan, ask for confirmation, create or upgrade the stack, wait for it, and print the result.
 
     `yes` skips the confirmation. Without a terminal it is skipped too, unless a service has privileges on its host:
-    then `yes` is required. `dry_run` stops after the plan. `finish` also removes the old containers, which an upgrade
-    that is no release otherwise keeps for a rollback.
+    then `yes` is required. `dry_run` stops after the plan.
     """
     session, plan = launch.session, launch.send(dryRun="true")
     plan["warnings"] = [*launch.version["warnings"], *plan["warnings"]]
@@ -92,14 +92,7 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
     row: Json = {}
     try:
         row = launch.send(ifPlan=plan["digest"])
-        names = [each["name"] for each in plan["services"] if each["change"] in ("add", "upgrade", "update")]
-        if launch.release_key is not None:
-            follow_release(session, row, launch.release_key)
-        else:
-            _wait(launch, names, "Started")
-        if finish and launch.release_key is None:
-            session.act("stack", row["id"], "finishupgrade")
-            _wait(launch, names, "Finished")
+        follow_release(session, row, launch.release_key)
         if domains := session.list("domain", environmentId=row["id"]):
             wait_for_domains(session)
         row = session.client.get(session.path("stack", row["id"])) | {"urls": [each["url"] for each in domains]}
@@ -157,11 +150,8 @@ def _print_result(launch: TemplateLaunch, row: Json, done: str) -> None:
     session.printer.one(row | {"passwords": launch.passwords}, "\n".join(lines))
     for line in () if session.settings.json else _password_lines(launch):
         print(line, file=sys.stderr if session.settings.quiet else sys.stdout)
-    if launch.release_key is not None:
+    if launch.stack_id is not None:
         session.note(f"`node catalog upgrade {launch.name} --rollback` goes back to what served before")
-    elif row["state"] == "upgraded":
-        session.note(f"next: `node catalog upgrade {launch.name} --finish` removes the old containers")
-        session.note(f"  or: `node catalog upgrade {launch.name} --rollback` brings them back")
 
 
 def _password_lines(launch: TemplateLaunch) -> list[str]:
@@ -183,22 +173,3 @@ def _describe(launch: TemplateLaunch, plan: Json) -> Iterator[str]:
     yield from (f"warning: no host fits {each['name']} now: {each['why']}" for each in plan["unplaced"])
     for each in plan["services"]:
         yield from (f"privilege: {each['name']} has {text}" for text in each["privileges"])
-
-
-def _wait(launch: TemplateLaunch, names: Sequence[str], done: str) -> None:
-    if not launch.session.settings.wait:
-        return
-    report = Report(launch.session, verbose=False)
-
-    def steps(name: str) -> Iterator[None]:
-        yield
-        report.info(f"[{name}]: {done}")
-
-    try:
-        run_jobs(RemoteStack(launch.session, report, launch.name), report, [Job(name, steps(name)) for name in names])
-    except CliError as error:
-        # The advice of `node compose` is to mend files, which this user does not have.
-        undo = f"stack rm {launch.name}" if launch.stack_id is None else f"catalog upgrade {launch.name} --rollback"
-        error.try_ = f"see `node service ls --stack {launch.name}`"
-        error.try_ += "" if isinstance(error, Interrupted) else f"; `node {undo}` rolls the change back"
-        raise

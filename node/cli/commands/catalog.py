@@ -5,7 +5,6 @@ Templates are untrusted input, so their text is sanitized before it is printed. 
 
 import shlex
 import sys
-import uuid
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -383,10 +382,7 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
     answers = given_answers(version, **given)
     asked = [each for each in questions_in(version) if each.variable in answers or each.variable not in saved_answers]
     answers = (saved_answers if trusts else {}) | complete_answers(asked, answers, yes=yes)
-    key = str(uuid.uuid4()) if "release" in found.row["actions"] else None
-    deploy_template(
-        TemplateLaunch(session, name, version, answers, found.id, key), yes=yes, dry_run=dry_run, finish=finish
-    )
+    deploy_template(TemplateLaunch(session, name, version, answers, found.id), yes=yes, dry_run=dry_run)
 
 
 command.add_command(check)

@@ -17,8 +17,8 @@ from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, filter_options, print_logs, read_filters
 from node.cli.commands.runs import run_container, run_options
 from node.cli.compose.adopting import find_adoptable, take_over
-from node.cli.compose.building import resolve_built_images
-from node.cli.compose.data import check_required_sources
+from node.cli.compose.applying import Planned, create_missing, plan
+from node.cli.compose.building import BuildPolicy, resolve_built_images
 from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, check_files_arrived, drop_unused_copies
@@ -28,8 +28,8 @@ from node.cli.compose.one_offs import one_off_body, prepare_run
 from node.cli.compose.renaming import check_no_path_has_moved, offer_rename
 from node.cli.compose.report import Report, render_planned
 from node.cli.compose.revisions import with_revisions
+from node.cli.compose.rows import config_of, has_containers
 from node.cli.compose.scaling import read_scales, with_scales
-from node.cli.compose.stack import config_of, has_containers
 from node.cli.confirming import abandon_option, warn_of_anonymous_volumes
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
@@ -40,7 +40,7 @@ from node.cli.options import connection_options, list_options, progress_options
 from node.cli.output import clean
 from node.cli.releasing import describe_release, restore_release, rolls_back_by_release
 from node.cli.session import ApiSession, is_coloured, pass_session
-from node.compose.plan import PlanEntry, PlanOptions
+from node.compose.plan import PlanEntry, PlanOptions, chosen_services
 from node.compose.sharing import with_shared_volumes
 from node.compose.syntax import render_yaml
 from node.compose.write import merged_config
@@ -172,9 +172,9 @@ def _finish(deployment: Deployment, names: Sequence[str], *, follows: bool = Fal
         _print_logs(deployment, names, LOG_LINES, follow=True)
 
 
-def _warn_of_unapplied(deployment: Deployment, plan: Sequence[PlanEntry], *flags: str) -> None:
+def _warn_of_unapplied(deployment: Deployment, entries: Sequence[PlanEntry], *flags: str) -> None:
     """Warn of services that still differ from the files. This comes last, where it is not overlooked."""
-    if names := [each.name for each in plan if each.warning]:
+    if names := [each.name for each in entries if each.warning]:
         options: FileOptions = click.get_current_context().obj
         again = options.command("up", "-d", *["--upgrade"] * deployment.project.is_legacy, *flags, *names)
         deployment.report.warn(
@@ -190,14 +190,14 @@ def _print_logs(
     print_logs(deployment.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
 
 
-def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: str) -> bool:
+def _print_plan(session: ApiSession, entries: Sequence[PlanEntry], empty_message: str) -> bool:
     """Print the entries that change or differ, and return whether there are any."""
-    shown = [each for each in plan if each.steps or each.differences]
+    shown = [each for each in entries if each.steps or each.differences]
     colour = is_coloured(sys.stdout, session.settings, session.variables)
     if session.settings.json:
         keys = ("kind", "name", "steps", "differences", "warning", "note", "remarks")
-        entries = [{key: getattr(each, key) for key in keys} | {"steps": list(each.steps)} for each in shown]
-        click.echo(json.dumps(msgspec.to_builtins(entries), indent=2))
+        rows = [{key: getattr(each, key) for key in keys} | {"steps": list(each.steps)} for each in shown]
+        click.echo(json.dumps(msgspec.to_builtins(rows), indent=2))
         return bool(shown)
     if not shown:
         session.note(empty_message)
@@ -212,28 +212,39 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
     return bool(shown)
 
 
-def _plan_options(given: dict[str, Any], *, builds: bool, adopts: bool, scales: bool) -> PlanOptions:
-    """Validate the options of `up`.  It makes a release unless one of them asks for a step of a two-step upgrade."""
-    is_release = not any(given[name] for name in ("upgrade", "force_upgrade", "confirm_upgrade", "rollback"))
+def _plan_options(given: dict[str, Any], *, builds: bool) -> PlanOptions:
+    """Return the options of `up`. It confirms its upgrades itself, unless one of them asks for two steps."""
+    is_release = not any(given[name] for name in ("upgrade", "force_upgrade", "confirm_upgrade"))
     given["force_upgrade"] |= given.pop("force_recreate")
     given["upgrade"] |= builds
-    options = PlanOptions(interval_ms=given.pop("interval"), is_release=is_release, **given)
-    if options.rollback and (options.confirm_upgrade or options.prune or builds):
-        raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
-    if options.rollback and (adopts or scales):
-        raise click.UsageError(f"--rollback does not go with {'--adopt' if adopts else '--scale'}")
-    return options
+    return PlanOptions(interval_ms=given.pop("interval"), is_release=is_release, **given)
 
 
-def _restore_release(deployment: Deployment, given_up: Sequence[str], *, yes: bool) -> bool:
-    """Go back to the release that served last; return False if the stack rolls back service by service."""
-    if not (row := deployment.stack.row) or not rolls_back_by_release(row):
-        return False
-    release = restore_release(deployment.stack.session, row, None, given_up, yes=yes)
-    deployment.report.info(describe_release(row, release))
-    deployment.stack.refresh()
+def _roll_back(deployment: Deployment, texts: Sequence[str], given_up: Sequence[str], *, yes: bool, dry: bool) -> None:
+    """Go back to the release that served last, or else take back the upgrades that are not confirmed."""
+    stack, names = deployment.stack, choose_services(deployment.project, texts)
+    row = stack.row if stack.row and not (texts or dry) and rolls_back_by_release(stack.row) else None
+    if row and not (deployment.project.is_legacy and row["release"]["state"] in ("succeeded", "superseded")):
+        deployment.report.info(describe_release(row, restore_release(stack.session, row, None, given_up, yes=yes)))
+        stack.refresh()
+    elif dry:
+        steps: Any = {"rollback": "its upgrade is not confirmed"}
+        _print_plan(
+            stack.session, [PlanEntry("service", each, steps) for each in deployment.find_unconfirmed(names)], ""
+        )
+        return
+    else:
+        deployment.roll_back(deployment.find_unconfirmed(names))
     deployment.wait_for_routes()
-    return True
+
+
+def _show_plan(planned: Planned) -> None:
+    stack = planned.deployment.stack
+    if any(each.steps for each in planned.entries):
+        planned.rehearse()
+    for entry in (each for each in planned.entries if planned.options.is_release and "upgrade" in each.steps):
+        entry.steps.pop("confirm", None)
+    _print_plan(stack.session, planned.entries, f"nothing to do in stack {stack.name}")
 
 
 @command.command(
@@ -283,58 +294,73 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 
     The changes are one release, which the cluster rolls back if it fails: see `node stack releases`.
 
-    With --upgrade, the old containers are instead kept until --confirm-upgrade, so that --rollback can start them
-    again.  With files of version 1, that is the only way in which services get new containers.
+    With --upgrade, the old containers are kept until --confirm-upgrade, so that --rollback can start them again.  With
+    files of version 1, that is the only way in which services get new containers.
     """
-    pull, builds, adopts, yes = (given.pop(name) for name in ("pull", "build", "adopt", "yes"))
+    pull, builds, adopts, yes, rollback = (given.pop(name) for name in ("pull", "build", "adopt", "yes", "rollback"))
     where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"), adopts)
     if sum(map(bool, (where.on, where.here, where.anywhere))) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
     scales = read_scales(given.pop("scales"))
-    options = _plan_options(given, builds=builds, adopts=adopts, scales=bool(scales))
-    warns = not options.rollback
-    deploys, creates = warns and not only_plan, warns and not adopts
-    deployment = _load_deployment(
-        session, services, warns=warns, deploys=deploys, where=where, releases=options.is_release, creates=creates
-    )
-    deployment.project = with_scales(deployment.project, deployment.stack, scales)
-    if options.rollback and not (services or only_plan) and _restore_release(deployment, options.abandon_data, yes=yes):
-        _finish(deployment, choose_services(deployment.project, ()), follows=not detach)
-        return
-    if options.is_release and not deployment.project.is_legacy:
-        options = replace(options, upgrade=True, confirm_upgrade=True, upgrade_unhashed=False)
-    else:
-        options = replace(options, is_release=False)
-    if not options.rollback:
-        resolve_built_images(
-            deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
+    options = _plan_options(given, builds=builds)
+    if rollback:
+        if options.confirm_upgrade or options.prune or builds:
+            raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
+        if adopts or scales:
+            raise click.UsageError(f"--rollback does not go with {'--adopt' if adopts else '--scale'}")
+        _roll_back(
+            deployment := _load_deployment(session, services), services, options.abandon_data, yes=yes, dry=only_plan
         )
-    plan = deployment.plan(services, options, asks=not (yes or only_plan))
-    given_up = tuple(dict.fromkeys((*options.abandon_data, *(name for each in plan for name in each.abandons_data))))
-    check_required_sources(deployment.stack, plan)
-    check_no_path_has_moved(deployment.project, deployment.stack, plan, given_up)
-    adopted = find_adoptable(deployment, plan, given_up=given_up, yes=yes or only_plan) if adopts else []
-    if given_up or adopts:
-        deployment.stack.creation_query["ignoreCompose"] = "true" if adopts else ",".join(given_up)
-    if only_plan:
+    else:
+        deployment = _load_deployment(
+            session,
+            services,
+            warns=True,
+            deploys=not only_plan,
+            where=where,
+            releases=options.is_release,
+            creates=not adopts,
+        )
+        deployment.project = with_scales(deployment.project, deployment.stack, scales)
+        is_release = options.is_release and not deployment.project.is_legacy
+        options = (
+            replace(options, upgrade=True, confirm_upgrade=True) if is_release else replace(options, is_release=False)
+        )
+        policy: BuildPolicy = "nothing" if only_plan else "all" if builds else "missing"
+        resolve_built_images(deployment, services, policy, no_deps=options.no_deps)
+        _deploy(
+            plan(deployment, services, options, asks=not (yes or only_plan)), where, pull=pull, yes=yes, dry=only_plan
+        )
+    if not only_plan:
+        _finish(deployment, choose_services(deployment.project, services), follows=not detach)
+
+
+def _deploy(planned: Planned, where: HostPinning, *, pull: bool, yes: bool, dry: bool) -> None:
+    """Check a plan of `up` for what needs the user's consent, and carry it out unless it is a `dry` run."""
+    deployment, options, stack = planned.deployment, planned.options, planned.deployment.stack
+    given_up = options.abandon_data
+    check_no_path_has_moved(deployment.project, stack, planned.entries, given_up)
+    adopted = find_adoptable(deployment, planned.entries, given_up=given_up, yes=yes or dry) if where.adopts else []
+    if given_up or adopted:
+        stack.creation_query["ignoreCompose"] = "true" if adopted else ",".join(given_up)
+    if dry:
         for each in adopted:
-            session.note(f"would stop {each.title}")
-        for entry in (each for each in plan if options.is_release and "upgrade" in each.steps):
-            entry.steps.pop("confirm", None)
-        _print_plan(session, plan, f"nothing to do in stack {deployment.stack.name}")
+            stack.session.note(f"would stop {each.title}")
+        _show_plan(planned)
         return
-    names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
-    deployment.confirm_opened_domains(plan, yes=yes)
-    deployment.confirm_left_data(plan, given_up, yes=yes)
-    if pull and (outdated := deployment.pull(names, cached=False)):
-        plan = deployment.plan(services, replace(options, new_builds=outdated, abandon_data=given_up))
-    apply = deployment.release if options.is_release else deployment.up
-    apply(plan, no_deps=options.no_deps, before_start=lambda: take_over(deployment, adopted) if adopted else None)
-    drop_unused_copies(deployment.project, deployment.stack, deployment.report)
-    _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
-    check_files_arrived(deployment.project, deployment.stack, names)
+    planned.confirm_risks(yes=yes)
+    outdated = deployment.pull(planned.names, cached=False) if pull else set()
+    if adopted:
+        planned.rehearse()
+        create_missing(deployment, options.services, no_deps=options.no_deps)
+        take_over(deployment, adopted)
+    if outdated or adopted:
+        planned = plan(deployment, options.services, replace(options, new_builds=outdated))
+    planned.release()
+    drop_unused_copies(deployment.project, stack, deployment.report)
+    _warn_of_unapplied(deployment, planned.entries, *where.flags, *(["--no-deps"] if options.no_deps else []))
+    check_files_arrived(deployment.project, stack, planned.names)
     deployment.wait_for_routes()
-    _finish(deployment, choose_services(deployment.project, services), follows=not detach)
 
 
 @command.command("build", examples=("node compose build", "node compose build web --no-cache"))
@@ -363,9 +389,12 @@ def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
     deployment = _load_deployment(session, services, warns=True, deploys=True, creates=True)
     resolve_built_images(deployment, services, "missing")
-    check_required_sources(deployment.stack, plan := deployment.plan(services, PlanOptions("create")))
-    deployment.up(plan, starts=False)
-    _warn_of_unapplied(deployment, plan)
+    deployment.report.legacy(f"Project [{deployment.stack.name}]: Creating project")
+    planned = create_missing(deployment, services)
+    for name in planned.names:
+        deployment.report.info(deployment.event(name, "Created"))
+    deployment.report.legacy(f"Project [{deployment.stack.name}]: Project created")
+    _warn_of_unapplied(deployment, planned.entries)
     _finish(deployment, choose_services(deployment.project, services))
 
 
@@ -377,9 +406,9 @@ def create(session: ApiSession, services: tuple[str, ...]) -> None:
 def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
     """Start services that exist. With files of version 1, then follow their logs, as rancher-compose does."""
     deployment = _load_deployment(session, services)
-    deployment.up(deployment.plan(services, PlanOptions("start")))
-    follows = deployment.project.is_legacy and not detach
-    _finish(deployment, choose_services(deployment.project, services), follows=follows)
+    named = choose_services(deployment.project, services)
+    deployment.start(chosen_services(deployment.project, PlanOptions(services=named)))
+    _finish(deployment, named, follows=deployment.project.is_legacy and not detach)
 
 
 @command.command("stop", examples=("node compose stop", "node compose stop web"))
@@ -477,8 +506,13 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     old, new = deployment.project.names.get(old, old), choose_services(deployment.project, [new])[0]
     if given["pull"]:
         deployment.pull([new], cached=False)
+    scale = deployment.final_scale(old, new, given["scale"])
+    if deployment.stack.find(new) is None and (wanted := deployment.project.services.get(new)):
+        empty = replace(wanted, config=msgspec.structs.replace(wanted.config, scale=0))
+        deployment.project = replace(deployment.project, services={**deployment.project.services, new: empty})
+        create_missing(deployment, [new], no_deps=True)
     pace = {"batchSize": given["batch_size"], "intervalMillis": clamp_interval(given["interval"])}
-    deployment.begin_replacing(old, new, {"finalScale": given["scale"], "updateLinks": given["update_links"], **pace})
+    deployment.begin_replacing(old, new, {"finalScale": scale, "updateLinks": given["update_links"], **pace})
     if given["wait"] or given["cleanup"]:
         deployment.finish_replacing(old, new, cleanup=given["cleanup"])
     _finish(deployment, [old, new])
@@ -604,7 +638,7 @@ def diff(session: ApiSession, services: tuple[str, ...]) -> None:
     try:
         deployment = _load_deployment(session, services, warns=True)
         resolve_built_images(deployment, services, "nothing")
-        found = deployment.plan(services, PlanOptions("diff", no_deps=True, prune=not services))
+        found = plan(deployment, services, PlanOptions("diff", no_deps=True, prune=not services)).entries
     except CliError as error:
         error.show()
         raise click.exceptions.Exit(USAGE) from None

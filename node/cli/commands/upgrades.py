@@ -25,7 +25,7 @@ from node.cli.releasing import list_releases
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, is_rolled_back, open_upgrade, outcome_verb, wait_for
 lazy from node.cli.client import ApiFailure
-lazy from node.cli.compose.stack import config_of
+lazy from node.cli.compose.rows import config_of
 lazy from node.model.local_images import is_mutable_tag
 lazy from node.state.traffic.domains import lifted_restrictions
 

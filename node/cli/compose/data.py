@@ -1,15 +1,13 @@
 """What `node compose` checks and says about a project's data before it creates a stack, service or container."""
 
-import json
 import re
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack, config_of
-from node.cli.errors import CliError
+from node.cli.compose.rows import config_of
+from node.cli.compose.stack import RemoteStack
 from node.cli.names import REMOVED_STATES
-from node.cli.output import clean
 from node.compose.plan import PlanEntry
 from node.model import LaunchConfig
 from node.model.images import split_image
@@ -23,35 +21,11 @@ from node.state.rules.databases import (
     mounted_data_directory,
     server_in,
 )
-from node.state.rules.engine import NO_CREATE, required_sources
-from node.state.units import launches_of
-lazy from node.cli.client import ApiFailure
 
 _WITHOUT_VOLUME = re.compile(r"(?:.*/)?(?:redis:(?![1-7]\b)|valkey:).*")
 """The repositories and tags of database images that declare no VOLUME. Redis has declared one up to version 7."""
 _NO_SNAPSHOTS = re.compile(r"""--save(?: +(?:""|''))? *(?:--|;|\Z)""")
 _DIRECTORY_OPTION = re.compile(r"""--dir[ =]["']?(/[^\s;&|"']*)""")
-
-
-def check_required_sources(stack: RemoteStack, plan: Sequence[PlanEntry]) -> None:
-    """Raise CliError if `plan` mounts an external volume, or a folder that must exist, which no host has.
-
-    The API would refuse only that service, after the stack and others are created. So it is asked in a dry run first.
-    """
-    configs = (each.wanted.config for each in plan if each.wanted and each.steps.keys() & {"create", "upgrade"})
-    launches = (launch for each in configs for launch in launches_of(each.launch, each.sidekicks))
-    if not (names := sorted({name for each in launches for name in required_sources(each)})):
-        return
-    mounts = [f"{name}:/{number}:ro,{NO_CREATE}" for number, name in enumerate(names)]
-    volumes = {name: {"name": name} for name in names if not name.startswith("/")}
-    file = json.dumps({"services": {"check": {"image": "none", "volumes": mounts}}, "volumes": volumes})
-    body = {"name": stack.name, "dockerCompose": file.replace("$", "$$")}
-    try:
-        stack.session.client.post(stack.session.path("stack"), body, params={"dryRun": "true"})
-    except ApiFailure as error:  # Other refusals are about this stand-in, such as that its name is taken.
-        if (error.code, error.body.get("fieldName")) == ("InvalidReference", "dataVolumes"):
-            what, _, advice = clean(error.body["detail"]).rpartition(": ")
-            raise CliError(what, try_=advice) from None
 
 
 def describe_unsaved_data(plan: Sequence[PlanEntry]) -> Iterator[str]:

@@ -33,7 +33,7 @@ from node.compose.beside import (
 from node.compose.pinning import find_host_dependencies, host_of, pick_common_host, pin_project, why_one_host
 from node.compose.project import Project, named_volumes
 from node.model import LaunchConfig, RefusedError, ServiceConfig
-from node.model.file_trees import MAGIC, NOT_UPDATED
+from node.model.file_trees import MAGIC
 from node.state.resources.volume_needs import local_data
 from node.state.resources.volumes import is_folder, is_system_path, may_lose_data
 from node.state.rules.affinity import ON_LABEL
@@ -95,7 +95,7 @@ def adapt_to_cluster(
     around = MountContext(
         kind_of=kind_of,
         pack=Packer(session, report, project.name, uploads, is_from_git, host).pack,
-        has_value=lambda name, value: name in stack.secrets and stack.has_value(name, value),
+        has_value=stack.has_secret,
         running=stack.configs(),
         on_hosts={row["name"] for row in volumes},
         is_here=where.here and named == {host},
@@ -270,18 +270,16 @@ def check_files_arrived(project: Project, stack: RemoteStack, names: Sequence[st
         return
     stack.refresh(with_containers=True)
     for name in filter(project.services.get, names):
-        row = stack.require(name)
         mounts = (each for launch in _launches([project.services[name].config]) for each in launch.secrets)
-        signs = [f"{NOT_UPDATED}{each.target}:" for each in mounts if project.secrets.get(each.name) is not None]
-        for container in (each for each in row.get("instances") or () if each["state"] not in REMOVED_STATES):
-            if any(sign in (container.get("transitioningMessage") or "") for sign in signs):
-                advice = (
-                    "to keep the data, list the path under `x-corral: {data: […]}`; otherwise make your changes"
-                    " there with `node cp` or `node compose exec`, and run `up --force-recreate`; if the file is only"
-                    " open, run `node compose stop` and `up`"
-                )
-                what = f"service {name} is deployed, but with its earlier files"
-                raise CliError(what, clean(container["transitioningMessage"]), advice)
+        rows = (each for each in stack.require(name).get("instances") or () if each["state"] not in REMOVED_STATES)
+        notices = filter(None, ((each.get("fileNotices") or {}).get("not-updated") for each in rows))
+        if any(project.secrets.get(each.name) is not None for each in mounts) and (why := next(notices, "")):
+            advice = (
+                "to keep the data, list the path under `x-corral: {data: […]}`; otherwise make your changes"
+                " there with `node cp` or `node compose exec`, and run `up --force-recreate`; if the file is only"
+                " open, run `node compose stop` and `up`"
+            )
+            raise CliError(f"service {name} is deployed, but with its earlier files", clean(why), advice)
 
 
 def drop_unused_copies(project: Project, stack: RemoteStack, report: Report) -> None:

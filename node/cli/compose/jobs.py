@@ -52,8 +52,6 @@ class Job:
     """Whether the job removes its service, and so waits for the service to disappear."""
     may_exit: bool = False
     """Whether containers may exit without failing the job."""
-    auto_rollback: bool = False
-    """Whether the cluster rolls a failed upgrade back itself, so that crashes during it do not fail the job."""
     may_be_unhealthy: bool = False
     """Whether running containers suffice, even if their health checks fail."""
     is_begun: bool = False
@@ -120,7 +118,7 @@ def run_jobs(
 
 def _update_status(stack: RemoteStack, job: Job, now: float) -> None:
     goal = Goal("service", job.name, "", job.is_removal, may_exit=job.may_exit, may_be_unhealthy=job.may_be_unhealthy)
-    job.seen = progress_of(replace(goal, auto_rollback=job.auto_rollback), stack.find(job.name))
+    job.seen = progress_of(goal, stack.find(job.name))
     job.watch.note(job.seen.containers, now)
     if job.seen.lacks_only_health and job.seen.reason:
         job.health_reason = job.seen.reason

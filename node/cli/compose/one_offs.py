@@ -1,20 +1,21 @@
 """Prepares the one-off container of `compose run`: what it needs in the cluster, and the request that creates it."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 from node.cli.commands.runs import NETWORKS_OF_LABEL, search_domain
-from node.cli.compose.data import check_required_sources, one_off_mounts
+from node.cli.compose.applying import ask_for_plan, create_missing, plan
+from node.cli.compose.data import one_off_mounts
 from node.cli.compose.deployment import Deployment
 from node.cli.compose.renaming import check_no_path_has_moved
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack, launch_body
+from node.cli.compose.spec import launch_body
+from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
 from node.cli.names import REMOVAL_STATES
 from node.cli.output import clean
 from node.compose.diff import merge_for_upgrade
-from node.compose.plan import STOPPED, DataLossError, PlanEntry, PlanError, PlanOptions, plan_project
+from node.compose.plan import STOPPED, DataLossError, PlanEntry, PlanError, PlanOptions
 from node.compose.project import named_volumes, service_name
 from node.model import ServiceConfig
 from node.state.rules.affinity import HOST_LABEL
@@ -39,29 +40,30 @@ def prepare_run(deployment: Deployment, name: str, *, no_deps: bool) -> ServiceC
 
     Nothing that runs is changed. Raises CliError.
     """
-    stack = deployment.stack
-    plan = [_additions(each) for each in deployment.plan([name], PlanOptions("create", no_deps=no_deps))]
-    _check_gets_its_data(deployment, name, plan)
-    for secret in (each.name for each in plan if each.kind == "secret" and each.steps):
+    stack, planned = deployment.stack, plan(deployment, [name], PlanOptions("create", no_deps=no_deps))
+    _check_gets_its_data(deployment, name, planned.entries)
+    for secret in (each.name for each in planned.entries if each.kind == "secret" and each.steps):
         stack.put_secret(secret, deployment.project.secrets[secret] or b"")
-    needed = [each for each in plan if each.kind == "service" and each.name != name]
-    if waiting := [each for each in needed if not _is_up(stack, each)]:
-        check_required_sources(stack, waiting)
-        deployment.up([_with_start(stack, each) for each in waiting])
+        stack.reload(stack.row)
+    waiting = [each for each in planned.names if each != name and not _is_up(stack, each)]
+    if missing := [each for each in waiting if stack.find(each) is None]:
+        create_missing(deployment, missing, no_deps=True)
+    if waiting:
+        deployment.start(waiting)
     wanted = deployment.project.services[name].config
     return next((merge_for_upgrade(each, wanted) for each in stack.configs() if each.name == name), wanted)
 
 
-def _check_gets_its_data(deployment: Deployment, name: str, plan: Sequence[PlanEntry]) -> None:
+def _check_gets_its_data(deployment: Deployment, name: str, entries: Sequence[PlanEntry]) -> None:
     """Raise CliError if the files have renamed a volume with data, so that the container would get an empty one."""
     project, stack = deployment.project, deployment.stack
-    check_no_path_has_moved(project, stack, plan, ())
+    check_no_path_has_moved(project, stack, entries, ())
     deployed = next((each for each in stack.configs() if each.name == name), None)
     if deployed is None or named_volumes([deployed]) <= named_volumes([project.services[name].config]):
         return
     options = PlanOptions("diff", services=[name], upgrade=True, no_deps=True)
     try:
-        plan_project(project, stack.with_unwritten(stack.running(project, options)), options)
+        ask_for_plan(deployment, options)
     except DataLossError as error:
         if renames := " and ".join(f"`node volume rename {old} {new}`" for old, new in error.renames.items()):
             try_ = f"if you have only renamed or moved it, run {renames}; otherwise deploy with `up` first"
@@ -70,20 +72,9 @@ def _check_gets_its_data(deployment: Deployment, name: str, plan: Sequence[PlanE
         pass  # It concerns the upgrade, which `run` does not make.
 
 
-def _additions(planned: PlanEntry) -> PlanEntry:
-    """Return an entry that creates what is missing, and changes nothing else."""
-    return replace(planned, steps={"create": planned.steps["create"]} if "create" in planned.steps else {}, warning="")
-
-
-def _is_up(stack: RemoteStack, planned: PlanEntry) -> bool:
-    row = stack.find(planned.name)
+def _is_up(stack: RemoteStack, name: str) -> bool:
+    row = stack.find(name)
     return row is not None and row["state"] not in (*STOPPED, "activating") and row.get("healthState") != "initializing"
-
-
-def _with_start(stack: RemoteStack, planned: PlanEntry) -> PlanEntry:
-    row = stack.find(planned.name)
-    is_stopped = row is None or row["state"] in STOPPED
-    return replace(planned, steps={**planned.steps, "start": "it is needed"}) if is_stopped else planned
 
 
 def one_off_body(stack: RemoteStack, config: ServiceConfig, typed: str, report: Report) -> dict[str, Any]:

@@ -8,7 +8,8 @@ from posixpath import normpath
 import click
 
 from node.cli.compose.report import Report
-from node.cli.compose.stack import Json, RemoteStack, config_of
+from node.cli.compose.rows import config_of
+from node.cli.compose.stack import Json, RemoteStack
 from node.cli.errors import CliError, abandon_flags
 from node.cli.output import clean
 from node.compose.beside import is_relative_volume, relative_volumes

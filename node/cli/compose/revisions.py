@@ -45,7 +45,7 @@ def with_revisions(project: Project, stack: RemoteStack, *, is_release: bool) ->
             last = max(map(_revision, known))
             if name.startswith(f"{project.name}.files."):
                 known = [each for each in known if each in in_use or _revision(each) == last]
-            names[name] = next((each for each in known if stack.has_value(each, value)), f"{name}.r{last + 1}")
+            names[name] = next((each for each in known if stack.has_secret(each, value)), f"{name}.r{last + 1}")
         elif known:
             names[name] = known[0]
     project = with_launches(project, lambda service, launch: with_secret_names(launch, names))

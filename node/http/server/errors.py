@@ -1,7 +1,8 @@
 """The error format of the v1 API, and its codes."""
 
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from math import ceil
 
 import msgspec
@@ -99,3 +100,14 @@ def http_error(status: int, detail: str | None = None, *, retry_after: int | Non
     """Return the error response for an HTTP status."""
     code = HTTP_CODES.get(status, "Bad Request")
     return ApiError(code, detail, status=status, retry_after=retry_after).response()
+
+
+@contextmanager
+def errors_named(name: object) -> Iterator[None]:
+    """Begin the detail of an ApiError in the block with the name of the object that it is about, if any."""
+    try:
+        yield
+    except ApiError as error:
+        if name and isinstance(name, str):
+            error.detail = f"{name[:63]}: {error.detail}"
+        raise

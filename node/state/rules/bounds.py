@@ -52,19 +52,16 @@ MAX_VOLUMES_FROM = 64
 Hosts resolve each entry for each container. Without duplicates, the largest unit has 55.
 """
 
-MAX_PORT_SEARCHES = 20
-"""Most searches for free host ports that the services of one stack may require; each search covers all hosts.
+MAX_HOST_SEARCHES = 20_000
+"""The largest product of the cluster's hosts and the searches for free host ports that one deployment requires.
 
 A service needs one search for each host address to which it binds ports, and one more if it lets the cluster choose a
 public port without naming an address.
 """
 MAX_ROUTES = 500
-"""Most routing rules of all load balancers in a stack."""
+"""Most routing rules of load balancers that one deployment sets."""
 MAX_DEPENDENCY_STEPS = 40_000
-"""The largest allowed product of a stack's number of services and its total number of dependencies.
-
-This bounds the check for dependency cycles, which may follow all dependencies once for each service.
-"""
+"""Most dependencies that the checks for cycles follow in one deployment: all that each changed service reaches."""
 
 WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Container: frozenset({"anonymous_volumes", "health", "ports", "seen", "volume_ids"}),
@@ -167,6 +164,6 @@ def _counted(record: msgspec.Struct) -> list[tuple[str, Any]]:
 
 
 def count_port_searches(service: ServiceConfig | UpgradeService) -> int:
-    """Return how many of MAX_PORT_SEARCHES a service needs."""
+    """Return how many searches for free host ports a service needs."""
     ports = [wanted_ports(each) for each in launches_of(service.launch, service.sidekicks)]
     return sum(len({port.bind for port in own if port.bind or port.public is None}) for own in ports)

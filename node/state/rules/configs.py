@@ -20,6 +20,8 @@ from node.state.rules.options import RANGES
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, requests_api_key
 from node.state.rules.published import find_duplicate_port, parse_port
 
+MAX_SERVICES = 1000
+"""Most services of a stack that is deployed: a release is one command, which every node applies without a pause."""
 MAX_SCALE = 1000
 MAX_LABEL = 63
 """Maximum length of a DNS label, and so of the name of a stack, service or container, in characters."""

@@ -5,7 +5,7 @@ Invariant: while a release is open, the newest release that has succeeded descri
 changed in another way before, a *baseline* release is recorded for that.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -24,27 +24,27 @@ from node.model import (
     State,
     WantedLink,
 )
+from node.model.casing import lowercase
 from node.state.builds import is_current_version, pin_jobs
-from node.state.handlers import HANDLERS, handles
-from node.state.rules.bounds import MAX_DEPENDENCY_STEPS, MAX_PORT_SEARCHES, MAX_ROUTES, count_port_searches
+from node.state.handlers import handles
+from node.state.rules.configs import MAX_SERVICES
 from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import readiness_ports
 from node.state.tables.redeploys import MAX_TEXT, active_stack
 from node.state.tables.secret_files import secrets_by_name
-from node.state.tables.services import changeable_service, transition_service
+from node.state.tables.services import transition_service
 from node.state.tables.stack_secrets import drop_unused_stack_secrets
-from node.state.tables.stacks import prefix_refusals
-from node.state.tables.upgrades import DataLosses, has_served, upgrade_stack
+from node.state.tables.stacks import create_stack
+from node.state.tables.upgrades import change_services, has_served, own_service, upgrade_stack
 from node.state.txn import Txn
 from node.state.units import launches_of
 
 MAX_RELEASES = 10
-MAX_SERVICES = 100
-"""Most services of a stack that is deployed by releases."""
-MAX_CHANGES = 5 * MAX_SERVICES
-MAX_BYTES = 256 * 1024
-"""Maximum encoded size of one release, and of a stack's releases besides the latest and the last good one."""
+MAX_BYTES = 1024 * 1024
+"""Maximum encoded size of one release."""
+MAX_HISTORY_BYTES = 256 * 1024
+"""Maximum encoded size of a stack's releases besides the latest and the last good one."""
 MAX_MESSAGE = 1000
 MAX_LOG_LINES, MAX_LOG_LINE = 20, 300
 SETTINGS = tuple(name for name in ServiceChange.__struct_fields__ if name not in ("name", "description", "backup"))
@@ -53,9 +53,9 @@ SETTINGS = tuple(name for name in ServiceChange.__struct_fields__ if name not in
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def supports_releases(services: int) -> bool:
-    """Return whether a stack with this number of services can have releases."""
-    return services <= MAX_SERVICES
+def describe_rival(stack: str) -> str:
+    """Return the refusal of a deployment that another one has overtaken."""
+    return f"another deployment of {stack} is under way: see `node stack releases {stack}`, and then run this again"
 
 
 def services_of(tables: Txn | State, stack: Stack) -> dict[int, Service]:
@@ -110,25 +110,27 @@ def differing_fields(old: ReleasedService, new: ReleasedService) -> list[str]:
 @handles(c.DeployRelease)
 def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
     """Apply the changes of a release.  It supersedes an open release, and then also answers for that one's services."""
-    stack = active_stack(txn, command.id)
-    if command.after not in (None, latest_number(stack)):
-        raise RefusedError("Conflict", f"stack {stack.name} has a newer release: see `node stack releases`")
-    _check_size(txn, stack, command)
-    before, earlier = services_of(txn, stack), stack.open_release
-    stack = replace(stack, releases=tuple(_superseded_if_removed(each, before) for each in stack.releases))
-    stack = _with_late_digests(txn, stack)
+    upgrade, earlier, before = command.upgrade, None, dict[int, Service]()
+    if isinstance(upgrade, c.CreateStack):
+        if command.after is not None and (upgrade.environment_id, lowercase(upgrade.name)) in txn.named.stacks:
+            raise RefusedError("Conflict", describe_rival(upgrade.name))
+        stack = active_stack(txn, create_stack(txn, upgrade).id)
+    else:
+        stack = active_stack(txn, command.id)
+        if command.after not in (None, latest_number(stack)):
+            raise RefusedError("Conflict", describe_rival(stack.name))
+        before, earlier = services_of(txn, stack), stack.open_release
+        if len(before) > MAX_SERVICES:
+            raise _too_large(stack, f"more than {MAX_SERVICES} services")
+        stack = replace(stack, releases=tuple(_superseded_if_removed(each, before) for each in stack.releases))
+        stack = _with_late_digests(txn, stack)
+        txn.put(_with_baseline(txn, stack) if earlier is None else _with_superseded(stack, txn.at))
     restored = next((each for each in stack.good_releases if each.number == command.restores), None)
-    txn.put(_with_baseline(txn, stack) if earlier is None else _with_superseded(stack, txn.at))
-    if command.upgrade is not None:
-        upgrade_stack(txn, replace(command.upgrade, id=stack.id))
-    _apply(txn, stack, command.changes)
-    for row in (_own_service(txn, stack, each) for each in command.retired):
-        if "deactivate" in STATE_TRAITS[row.state].moves:
-            transition_service(txn, row, "deactivate")
-    stack = _with_files_of(replace(txn.table(Stack)[stack.id], previous=None), restored)
-    stack = stack if command.is_isolated is None else replace(stack, is_isolated=command.is_isolated)
+    commanded = _apply(txn, stack, command)
+    stack = _with_files_of(txn.table(Stack)[stack.id], restored)
+    stack = stack if command.awaits_confirmation else replace(stack, previous=None)
     changed = {each for each, row in services_of(txn, stack).items() if row != before.get(each)}
-    changed.update((each.id for each in command.changes), earlier.watched if earlier else ())
+    changed.update(commanded, earlier.watched if earlier else ())
     release = snapshot_stack(txn, stack, txn.at)
     staying = [each for each in release.services if each.id not in command.retired]
     release = replace(
@@ -142,7 +144,9 @@ def deploy_release(txn: Txn, command: c.DeployRelease) -> Done:
         commit_subject=command.commit_subject[:MAX_TEXT],
         services=tuple(each if each.id in changed else _last_served(txn, stack, each) for each in staying),
         watched=tuple(sorted(changed)),
-        retired=tuple(sorted({*command.retired, *_still_retired(txn, stack, earlier, command)})),
+        retired=tuple(sorted({*command.retired, *_still_retired(txn, stack, earlier, command) - commanded})),
+        order=command.order,
+        awaits_confirmation=command.awaits_confirmation,
         restores=command.restores,
         patience_ms=command.patience_ms,
     )
@@ -166,45 +170,24 @@ def _still_retired(txn: Txn, stack: Stack, earlier: Release | None, command: c.D
     if earlier is None or earlier.state != "deploying" or command.restores:
         return set()
     stopped = {each for each, row in services_of(txn, stack).items() if not STATE_TRAITS[row.state].runs}
-    return stopped.intersection(earlier.retired) - {each.id for each in command.changes}
+    return stopped.intersection(earlier.retired)
 
 
 def _too_large(stack: Stack, what: str) -> RefusedError:
-    advice = "name fewer services, split the stack, or use `up --upgrade --confirm-upgrade`"
-    return RefusedError("MaxLimitExceeded", f"a release of {stack.name} would have too many {what}: {advice}")
+    return RefusedError("MaxLimitExceeded", f"a release of {stack.name} would have {what}: split the stack")
 
 
-def _check_size(txn: Txn, stack: Stack, command: c.DeployRelease) -> None:
-    """Bound the work of one command, which every node applies without a pause."""
-    rows, changes = services_of(txn, stack).values(), command.changes
-    updates = [each for each in changes if isinstance(each, c.UpdateService)]
-    upgrades = [each for each in changes if isinstance(each, c.UpgradeService)]
-    dependencies = sum(len(each.depends_on or ()) for group in (rows, updates) for each in group)
-    routes = sum(len(each.links) for each in changes if isinstance(each, c.SetServiceLinks))
-    for what, count, limit in (
-        ("services", max(len(rows), len(upgrades), len(command.retired)), MAX_SERVICES),
-        ("changes", len(changes), MAX_CHANGES),
-        ("ports with an address or without a public side", sum(map(count_port_searches, upgrades)), MAX_PORT_SEARCHES),
-        ("dependencies", dependencies * len(updates), MAX_DEPENDENCY_STEPS),
-        ("links and rules", routes + sum(len(one.balancer.port_rules) for one in updates if one.balancer), MAX_ROUTES),
-    ):
-        if count > limit:
-            raise _too_large(stack, what)
-
-
-def _own_service(txn: Txn, stack: Stack, service_id: int) -> Service:
-    row = txn.table(Service).get(service_id)
-    if row is None or row.stack_id != stack.id:
-        raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{service_id}")
-    return changeable_service(txn, service_id)
-
-
-def _apply(txn: Txn, stack: Stack, changes: Sequence[c.ServiceCommand]) -> None:
-    losses = DataLosses(txn)
-    for change in changes:
-        with losses.collecting(), prefix_refusals(_own_service(txn, stack, change.id).name):
-            HANDLERS[type(change)](txn, change)
-    losses.refuse()
+def _apply(txn: Txn, stack: Stack, command: c.DeployRelease) -> set[int]:
+    """Change the services of a stack that exists, and return the ids of those for which there is a command."""
+    changes = command.changes
+    if isinstance(command.upgrade, c.UpgradeStack):
+        upgrade_stack(txn, replace(command.upgrade, id=stack.id))
+        changes += command.upgrade.changes
+    change_services(txn, stack, command.changes)
+    for row in (own_service(txn, stack, each) for each in command.retired):
+        if "deactivate" in STATE_TRAITS[row.state].moves:
+            transition_service(txn, row, "deactivate")
+    return {each.id for each in changes}
 
 
 def _with_baseline(txn: Txn, stack: Stack) -> Stack:
@@ -251,8 +234,8 @@ def _with_files_of(stack: Stack, release: Release | None) -> Stack:
 
 def _with_release(stack: Stack, release: Release) -> Stack:
     if len(_encode(release)) > MAX_BYTES:
-        raise _too_large(stack, "bytes of files and settings")
-    kept, room = stack.good_releases[:1], MAX_BYTES
+        raise _too_large(stack, f"more than {MAX_BYTES >> 20} MiB of files and settings")
+    kept, room = stack.good_releases[:1], MAX_HISTORY_BYTES
     for each in reversed(stack.releases):
         room -= len(_encode(each))
         if room >= 0 and len(kept) < MAX_RELEASES - 1 and each not in kept:
@@ -286,7 +269,7 @@ def advance_release(txn: Txn, command: c.AdvanceRelease) -> Done:
         raise RefusedError("Conflict", f"release {command.number} of stack {stack.name} is not under way")
     if release.state == "rolling-back" and command.state != "failed":
         raise RefusedError("Conflict", f"release {command.number} of stack {stack.name} is being rolled back")
-    _apply(txn, stack, command.changes)
+    change_services(txn, stack, command.changes)
     if command.state == "succeeded":
         pin_jobs(txn, [row for each, row in services_of(txn, stack).items() if each in release.watched])
     release = replace(
@@ -300,7 +283,7 @@ def advance_release(txn: Txn, command: c.AdvanceRelease) -> Done:
         services=tuple(_with_resolved_images(txn, each) for each in release.services),
     )
     if release.state == "rolling-back" and stack.good_releases:
-        stack = _with_files_of(stack, stack.good_releases[0])
+        stack = _with_files_of(replace(stack, previous=None), stack.good_releases[0])
     txn.put(replace(stack, releases=(*stack.releases[:-1], release)))
     if release.state not in ("deploying", "superseded"):
         _update_readiness_checks(txn, stack.id, release.watched, {})

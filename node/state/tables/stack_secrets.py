@@ -5,24 +5,28 @@ stays for a rollback. Secrets are removed when nothing refers to them. Passwords
 a volume may still need them.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from node.commands import CreateSecret, StackSecret
+from node.commands import CreateSecret, StackSecret, UpdateSecret
 from node.model import Secret, Service, Stack
 from node.state.rules.secret_references import REFERENCE, map_texts, parse_reference, references_in
 from node.state.secrets import drop_unused_keys
-from node.state.tables.secret_files import create_secret, launches_in_environment
+from node.state.tables.secret_files import create_secret, launches_in_environment, secrets_by_name, update_secret
 from node.state.txn import Txn
 
 
-def add_secrets(txn: Txn, stack: Stack, secrets: Iterable[StackSecret]) -> None:
-    """Create secrets that belong to a stack."""
+def add_secrets(txn: Txn, stack: Stack, secrets: Sequence[StackSecret]) -> None:
+    """Create or replace the secrets of a deployment."""
+    known = secrets_by_name(txn, stack.environment_id) if secrets else {}
     for each in secrets:
-        fields = {name: getattr(each, name) for name in each.__struct_fields__}
+        if (row := known.get(each.name)) and row.uuid == each.uuid and not each.is_owned:
+            update_secret(txn, UpdateSecret(id=row.id, secret=each.secret))
+            continue
+        fields = {name: getattr(each, name) for name in ("uuid", "name", "description", "secret")}
         made = create_secret(txn, CreateSecret(environment_id=stack.environment_id, **fields))
-        txn.put(replace(txn.table(Secret)[made.id], owner=stack.id))
+        txn.put(replace(txn.table(Secret)[made.id], owner=stack.id if each.is_owned else None))
 
 
 def drop_unused_stack_secrets(txn: Txn, stack_id: int) -> None:

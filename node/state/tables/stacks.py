@@ -39,7 +39,7 @@ from node.state.rules.configs import MAX_LABEL, RESERVED_STACK_NAMES, check_name
 from node.state.secrets import drop_unused_keys
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
-from node.state.tables.services import create_service, update_service
+from node.state.tables.services import create_service, update_service, with_skipped_dependencies
 from node.state.tables.stack_secrets import add_secrets, drop_unused_stack_secrets
 from node.state.txn import Txn
 from node.state.units import launches_of
@@ -107,7 +107,9 @@ def add_services(
     for each in services:
         with prefix_refusals(each.name):
             fields = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
-            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, pace=each.pace, **fields))
+            made = create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, pace=each.pace, **fields))
+            if each.skip_dependencies:
+                txn.put(with_skipped_dependencies(txn.table(Service)[made.id], each.skip_dependencies))
     own = {each.name: tuple(each.links.items()) for each in services if each.links}
     for name, pairs in (own | links).items():
         with prefix_refusals(name):

@@ -5,7 +5,7 @@ or rolled back. An upgrade may supersede an unfinished one, and inherits its rol
 replaced all containers and serves: a rollback leads to what served last.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -19,6 +19,7 @@ from node.commands import (
     RestartService,
     RollBackFailedUpgrade,
     RollBackUpgrade,
+    ServiceCommand,
     SetContainerDesired,
     UpgradeMove,
     UpgradeService,
@@ -47,7 +48,7 @@ from node.model import (
 )
 from node.model.casing import lowercase
 from node.state.builds import is_current_version, needed_builds
-from node.state.handlers import handles
+from node.state.handlers import HANDLERS, handles
 from node.state.jobs import has_ended
 from node.state.launch_history import earlier_launches, version_numbered, with_launch
 from node.state.resources.domain_claims import is_leaving
@@ -81,7 +82,6 @@ from node.state.tables.services import (
     choose_public_ports,
     refuse_without_containers,
     transition_service,
-    update_service,
     with_skipped_dependencies,
 )
 from node.state.tables.stack_secrets import add_secrets, drop_unused_stack_secrets, restore_references
@@ -438,7 +438,22 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
         upgrade = msgspec.structs.replace(row.upgrade, until=row.create_index)
         moved = with_launch(moved, upgrade.previous, upgrade.previous_sidekicks, upgrade.previous_builds, txn.at)
         txn.put(msgspec.structs.replace(moved, upgrade=upgrade, version_stamp=upgrade.previous_stamp))
+        _reject_releases(txn, row)
     return done
+
+
+def _reject_releases(txn: Txn, row: Service) -> None:
+    """Take the unconfirmed releases of a version that is rolled back out of the ways back."""
+    stack, message = txn.table(Stack)[row.stack_id], f"it had succeeded, but {row.name} was rolled back"
+    rejected = {
+        release.number: msgspec.structs.replace(release, state="superseded", message=message)
+        for release in stack.good_releases
+        if release.awaits_confirmation
+        and any((each.id, each.version_stamp) == (row.id, row.version_stamp) for each in release.services)
+    }
+    if rejected:
+        releases = tuple(rejected.get(each.number, each) for each in stack.releases)
+        txn.put(msgspec.structs.replace(stack, releases=releases))
 
 
 @handles(RollBackFailedUpgrade)
@@ -552,29 +567,42 @@ class DataLosses:
 
 @handles(UpgradeStack)
 def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
-    """Upgrade a stack to new compose files. As in Rancher, services that the new files lack are not removed."""
+    """Change the secrets and services of a stack, add the new ones, and set links and rules."""
     stack = live_stack(txn, command.id)
     if stack.state != "active":
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
     add_secrets(txn, stack, command.secrets)
-    stack = _confirm_stack_if_serving(txn, stack)
-    losses = DataLosses(txn)
-    for change in command.changes:
-        row = changeable_service(txn, change.id)
-        if row.stack_id != stack.id:
-            raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{row.id}")
-        with losses.collecting(), prefix_refusals(row.name):
-            if isinstance(change, UpgradeService):
-                _upgrade(txn, row, change)
-            else:
-                update_service(txn, change)
-    losses.refuse()
+    stack = stack if command.files is None else _confirm_stack_if_serving(txn, stack)
+    change_services(txn, stack, command.changes, confirms=command.files is None)
     add_services(txn, stack, command.services, command.links, command.routes)
     if command.is_isolated is not None:
         stack = msgspec.structs.replace(stack, is_isolated=command.is_isolated)
-    previous = stack.previous or StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
-    txn.put(msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files)))
+    if command.files is not None:
+        previous = stack.previous or StackFiles(**{name: getattr(stack, name) for name in StackFiles.__struct_fields__})
+        stack = msgspec.structs.replace(stack, previous=previous, **msgspec.structs.asdict(command.files))
+    txn.put(stack)
     return Done("stack", stack.id)
+
+
+def own_service(txn: Txn, stack: Stack, service_id: int) -> Service:
+    """Return a service of the stack that can be changed, or raise RefusedError."""
+    row = txn.table(Service).get(service_id)
+    if row is None or row.stack_id != stack.id:
+        raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{service_id}")
+    return changeable_service(txn, service_id)
+
+
+def change_services(txn: Txn, stack: Stack, changes: Sequence[ServiceCommand], *, confirms: bool = True) -> None:
+    """Apply commands for a stack's services. With `confirms`, an upgrade confirms an earlier one that serves."""
+    losses = DataLosses(txn)
+    for change in changes:
+        row = own_service(txn, stack, change.id)
+        with losses.collecting(), prefix_refusals(row.name):
+            if isinstance(change, UpgradeService) and not confirms:
+                _upgrade(txn, row, change)
+            else:
+                HANDLERS[type(change)](txn, change)
+    losses.refuse()
 
 
 def _confirm_stack_if_serving(txn: Txn, stack: Stack) -> Stack:

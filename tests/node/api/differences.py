@@ -112,9 +112,10 @@ DIFFERENCES = (
     ),
     (r"\w+ field cap(Add|Drop)\.options", "capabilities that Linux has today"),
     (
-        r"type (release(Input|Step|Summary)?|restoreReleaseInput)|\w+ \w+ extra (releases?|releaseKey|restorerelease)",
+        r"type (release(Summary)?|restoreReleaseInput)|\w+ \w+ extra (releases?|releaseKey|restorerelease|keepOld)",
         "releases: deployments of a whole stack that can be rolled back",
     ),
+    (r"type (stackSpec|spec[A-Z]\w+)|environment collectionActions .*", "one request deploys a resolved project"),
     (
         r"type (webhook|redeploy(Step)?|upgradePace)|\w+ (field|actions) extra (redeploy|upgradePace)",
         "a CI job or a registry has a stack upgraded to the newest builds of its tags",
@@ -203,7 +204,7 @@ DIFFERENCES = (
     (r"containerLogs field extra (instanceIds|serviceIds)", "whose logs a project's stream has"),
     (r"(environment|project|service) actions extra logs", "the logs of all containers in one stream"),
     (
-        r"container field extra (completions|exitCause|exitCode|exitReason|finishedAt|startedAt)",
+        r"container field extra (completions|exitCause|exitCode|exitReason|fileNotices|finishedAt|startedAt)",
         "how a container has ended, and when",
     ),
     (r"containerLogs field lines\.max", "a bound to what one question costs"),

@@ -39,6 +39,7 @@ UNSEEN = {
     "certificate.key": "it is never shown, not even once",
     "container.name": "a container keeps its name for life: changing it is refused",
     "dnsService.launchConfig": "only its labels are kept",
+    "environment.releaseKey": "it is about the services that come with the stack",
     "environment.startOnCreate": "it is about the services that come with the stack",
     "externalService.launchConfig": "only its labels are kept",
     "gitSource.hostPrivileges": "only administrators set it: see test_git_sources.py",

@@ -75,19 +75,18 @@ def running(served: Served) -> set[int]:
 def test_up_starts_services_in_the_order_of_their_links_and_a_second_changes_nothing(
     compose: Compose, served: Served
 ) -> None:
-    starting = [
-        "INFO Project [shop]: Starting project",
-        "INFO [0/2] [my-db]: Starting",
-        "INFO [1/2] [my-db]: Started",
-        "INFO [1/2] [web]: Starting",
-        "INFO [2/2] [web]: Started",
-        "INFO Project [shop]: Project started",
-    ]
+    def starting(release: str) -> list[str]:
+        before = ["Project [shop]: Starting project", "[0/2] [web]: Starting", "[0/2] [my-db]: Starting"]
+        after = ["[1/2] [web]: Started", "[2/2] [my-db]: Started", "Project [shop]: Project started"]
+        return [f"INFO {each}" for each in (*before, release, *after)]
+
     creating = ["INFO Creating stack shop", "INFO Creating service web", "INFO Creating service my-db"]
-    assert lines(compose("up -d")) == creating + starting
+    assert lines(compose("up -d")) == creating + starting("release 1 of shop is serving")
+    db, web = served.replica.state.containers.values()
+    assert (db.name, db.created < web.created) == ("shop_my-db_1", True)
     before = services(served)
     assert states(served) == {"web": "active", "my-db": "active"}
-    assert lines(compose("up -d --upgrade")) == starting
+    assert lines(compose("up -d --upgrade")) == starting("stack shop is up to date")
     assert services(served) == before
 
 
@@ -216,8 +215,9 @@ def test_mended_file_goes_forward_after_a_failed_upgrade_and_back_to_the_last_go
     compose("up -d")
     old = running(served)
     write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
-    failed = compose("up -d --upgrade --wait-timeout 0.01")
-    assert (failed.code, "fix the file and run `up -d --upgrade`, or roll back" in failed.err) == (3, True)
+    served.replica.settles = False
+    assert compose("up -d --upgrade --wait-timeout 0.01").code == 3
+    served.replica.settles = True
     assert "end its last upgrade with `up -d --rollback`\n" in compose("stop my_db").err
     write(SHOP.replace("db:1", "db:2"))
     lines(compose("up -d --upgrade"))
@@ -265,7 +265,8 @@ def test_no_deps_upgrades_a_service_while_the_host_of_its_database_is_down(
     served.replica.view = ClusterView(dead_for={node: 100.0}, lost=frozenset({node}))
     served.do(served.replica.settle)
     write(text.replace("web:1", "web:2"))
-    assert "(not begun: web); `up --no-deps" in compose("up -d --upgrade --wait-timeout 0.01 web").err
+    assert "`up --no-deps" in compose("up -d --wait-timeout 0.01 web").err
+    write(text.replace("web:1", "web:3"))
     lines(compose("up -d --upgrade --no-deps web"))
     assert states(served) == {"db": "updating-active", "web": "upgraded"}
 
@@ -354,8 +355,8 @@ def test_links_may_form_a_cycle_and_lead_to_other_stacks(compose: Compose, serve
 def test_link_to_a_service_that_depends_on_it_holds_up_neither(compose: Compose, served: Served) -> None:
     write("a: {image: a, links: [b]}\nb: {image: a, depends_on: [c]}\nc: {image: a, depends_on: [a]}")
     lines(compose("up -d"))
-    upgraded = [each[-1] for each in lines(compose("up -d --force-upgrade")) if "Upgrading" in each]
-    assert upgraded == ["a", "c", "b"]
+    lines(compose("up -d --force-upgrade"))
+    assert [row.name for row in served.replica.state.containers.values()][3:] == ["shop_a_1", "shop_c_1", "shop_b_1"]
 
 
 @pytest.mark.parametrize(
@@ -427,12 +428,10 @@ def test_env_file_names_the_compose_files(compose: Compose, monkeypatch: pytest.
     assert compose("config --services").out == "b\n"
 
 
-def test_wait_that_is_over_says_why_and_what_was_not_begun(compose: Compose) -> None:
+def test_release_that_finds_no_host_says_why(compose: Compose) -> None:
     write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
     result = compose("up -d --wait-timeout 0.01")
-    assert result.code == 3
-    assert "disk=ssd" in result.err
-    assert "not begun: web" in result.err
+    assert (result.code, "disk=ssd" in result.err) == (1, True)
 
 
 def test_up_waits_for_health_also_the_second_time_and_starts_linked_services_meanwhile(

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from node.cli.compose.packing import Packer
 from node.cli.compose.report import Report
-from node.cli.compose.stack import _value
+from node.cli.compose.spec import secret_value
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from node.commands import ReportHost
@@ -375,7 +375,9 @@ def git(*words: str) -> None:
 
 def test_archive_marks_the_files_that_git_tracks(compose: Compose, monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[bytes] = []
-    monkeypatch.setattr("node.cli.compose.stack._value", lambda value: sent.append(value) or _value(value))
+    monkeypatch.setattr(
+        "node.cli.compose.applying.secret_value", lambda value: sent.append(value) or secret_value(value)
+    )
     project("./a:/a")
     put({"a/sub/é": "1", "a/ignored": "2", "a/new": "3", ".gitignore": "ignored"})
     git("init")

@@ -203,7 +203,7 @@ def test_missing_certificate_or_target_changes_nothing(compose: Compose, served:
 
 def test_api_takes_a_limited_number_of_rules(served: Served) -> None:
     rules = ", ".join(f"{{source_port: 80, service: a, path: /{each}}}" for each in range(MAX_ROUTES + 1))
-    text = f"lb: {{image: rancher/load-balancer-service, lb_config: {{port_rules: [{rules}]}}}}"
+    text = f"a: {{image: a}}\nlb: {{image: rancher/load-balancer-service, lb_config: {{port_rules: [{rules}]}}}}"
     assert f"more than {MAX_ROUTES} rules" in refusal(served, text)
 
 

@@ -12,7 +12,7 @@ from node.compose.plan import PlanEntry, PlanError, PlanOptions, RunningService,
 from node.compose.project import ComposeService, UpgradeStrategy
 from node.compose.syntax import render_yaml
 from node.state.rules.backups import own_settings
-from node.state.service_states import STATE_TRAITS
+from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from tests.node.compose.projects import read
 
 SHOP = "web: {image: a, links: [db]}\ndb: {image: a}\n"
@@ -29,7 +29,7 @@ def changed(service: ComposeService, **fields: Any) -> ComposeService:
 
 
 def in_state(service: ComposeService, state: Any) -> RunningService:
-    return RunningService(service, state, {"update", *STATE_TRAITS[state].moves})
+    return RunningService(service, state, state in OPEN_UPGRADE_STATES or "upgrade" in STATE_TRAITS[state].moves)
 
 
 def running(text: str, state: str = "active", *, is_hashed: bool = True, **more: Any) -> RunningStack:
@@ -60,16 +60,14 @@ def summary(planned: Sequence[PlanEntry]) -> str:
         ("WEB: {image: a}", running("web: {image: a}"), PlanOptions(prune=True), ""),
         (SHOP, running(SHOP, "inactive"), UP, "web: start; db: start"),
         (SHOP, running("db: {image: a}", "inactive"), PlanOptions(start_stopped=False), "web: create start"),
-        (NEWER, running(SHOP, "inactive"), PlanOptions("start", ["web"]), "web: start; db: start"),
         (NEWER, running(SHOP), UP, "web: warn; db: warn"),
         (NEWER, running(SHOP), PlanOptions("diff"), ""),
         (NEWER, running(SHOP), UPGRADE, "web: upgrade; db: upgrade"),
         (NEWER, running(SHOP), replace(UPGRADE, services=["web"]), "web: upgrade; db: warn"),
-        (NEWER, running(SHOP, "upgraded"), replace(UPGRADE, is_atomic=True), "web: upgrade; db: upgrade"),
+        (NEWER, running(SHOP, "upgraded"), UPGRADE, "web: upgrade; db: upgrade"),
         ("db: {image: b}", running(SHOP), replace(UPGRADE, confirm_upgrade=True), "db: upgrade confirm"),
         ("db: {image: b}", running(SHOP, "inactive"), replace(UPGRADE, confirm_upgrade=True), "db: upgrade start"),
         ("db: {image: a}", running(SHOP, "upgraded"), PlanOptions(confirm_upgrade=True), "db: confirm"),
-        (NEWER, running(SHOP, "upgraded"), PlanOptions(services=["web"], rollback=True), "web: rollback"),
         ("db: {image: a}", running(SHOP), PlanOptions(force_upgrade=True), "db: update upgrade"),
         (ALIAS, running(ALIAS), PlanOptions(force_upgrade=True), "all: update"),
         ("db: {image: a, metadata: {a: 1}}", running(SHOP), UPGRADE, "db: update"),
@@ -90,8 +88,6 @@ def summary(planned: Sequence[PlanEntry]) -> str:
         ("db: {image: a}\nweb: {image: a, profiles: [x]}", running(SHOP), PlanOptions(prune=True), ""),
         ("db:", running(SHOP, "inactive"), UPGRADE, "db: start"),
         (OUTSIDE, RunningStack(link_targets={"other/db"}), UP, "web: create start"),
-        (OUTSIDE, RunningStack(), PlanOptions(is_atomic=True), "web: create start"),
-        (EXTERNAL, RunningStack(), PlanOptions(is_atomic=True), "web: create start"),
         (SECRET, RunningStack(), PlanOptions("diff"), "shop_key: create; web: create"),
         (SECRET, RunningStack(secrets={"shop_key": True}), UP, "web: create start"),
         (SECRET, RunningStack(secrets={"shop_key": False}), UP, "shop_key: update; web: create start"),
@@ -106,13 +102,11 @@ def test_files_and_options_give_steps(text: str, stack: RunningStack, options: P
     ("text", "stack", "options", "refusal"),
     [
         ("db:", RunningStack(), UP, ("no service", "db")),
-        (SHOP, RunningStack(), PlanOptions("start"), ("no service", "web")),
         (EXTERNAL, RunningStack(), UP, ("no secret", "key")),
         (OUTSIDE, RunningStack(), UP, ("no link target", "Other/db")),
         (SHOP, RunningStack(), PlanOptions(services=["web"], no_deps=True), ("no link target", "db")),
-        (SHOP, running(SHOP), PlanOptions(rollback=True), ("no upgrade", "")),
         (SHOP, running(SHOP, "removing"), UP, ("removing", "web")),
-        (NEWER, running(SHOP, "upgraded"), UPGRADE, ("busy", "web")),
+        (NEWER, running(SHOP, "finishing-upgrade"), UPGRADE, ("busy", "web")),
         ("db: {image: a, retain_ip: true}", running(SHOP), UPGRADE, ("immutable", "db")),
     ],
 )
@@ -138,17 +132,10 @@ def test_empty_description_in_the_files_keeps_that_of_the_service() -> None:
     assert db.wanted.config.description == "b"
 
 
-@pytest.mark.parametrize(
-    ("b", "options", "after"),
-    [
-        ("", UP, {"a": {"b"}, "b": set(), "c": set()}),
-        ("", PlanOptions(force_upgrade=True), {"a": {"b"}, "b": set(), "c": {"a"}}),
-        ("depends_on: [c]", PlanOptions(force_upgrade=True), {"a": set(), "b": {"c"}, "c": {"a"}}),
-    ],
-)
-def test_links_order_services_and_dependencies_order_upgrades(b: str, options: PlanOptions, after: Any) -> None:
+@pytest.mark.parametrize(("b", "first"), [("", {"b"}), ("depends_on: [c]", set())])
+def test_links_order_services_unless_they_close_a_cycle(b: str, first: set[str]) -> None:
     text = f"a: {{image: a, links: [b]}}\nb: {{image: a, {b}}}\nc: {{image: a, depends_on: [a]}}"
-    assert {each.name: each.after for each in plan(text, running(text), options)} == after
+    assert {each.name: each.after for each in plan(text, running(text), UP)} == {"a": first, "b": set(), "c": set()}
 
 
 def carried_out(stack: RunningStack, planned: Sequence[PlanEntry]) -> RunningStack:
@@ -194,7 +181,7 @@ def files(draw: st.DrawFn) -> str:
     return render_yaml({"services": services, "secrets": {"key": {"content": "a"}}})
 
 
-SWITCHES = ("upgrade", "confirm_upgrade", "prune", "start_stopped", "upgrade_unhashed", "is_atomic")
+SWITCHES = ("upgrade", "confirm_upgrade", "prune", "start_stopped", "upgrade_unhashed")
 OPTIONS = st.builds(PlanOptions, st.sampled_from(["up", "create"]), **dict.fromkeys(SWITCHES, st.booleans()))
 
 

@@ -120,7 +120,7 @@ BOMBS = {
         "services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {file: s}}\n# file: s\n" + "a" * 600_000,
         "500 KiB",
     ),
-    "services": (doubling("sTHIS:\n", 5001), "expected 1 to 5000 services"),
+    "services": (doubling("sTHIS:\n", 1001), "expected 1 to 1000 services"),
 }
 
 

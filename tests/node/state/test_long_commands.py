@@ -12,6 +12,7 @@ from node.commands import (
     CreatePullTask,
     CreateService,
     CreateStack,
+    DeployRelease,
     Proposal,
     PurgeRows,
     RemoveEnvironment,
@@ -19,19 +20,21 @@ from node.commands import (
     SetHostState,
     SingleCommand,
     StackService,
+    UpgradeService,
 )
 from node.config import FEATURE_LEVEL
 from node.model import Done, Environment, RefusedError, ServiceLink, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
 from node.state import Indexes, apply_proposals, rehearse
 from node.state.indexes import indexes_of
+from node.state.rules import configs
 from node.state.rules.affinity import HOST_LABEL
-from node.state.rules.bounds import MAX_NON_ASCII, MAX_PORT_SEARCHES
+from node.state.rules.bounds import MAX_HOST_SEARCHES, MAX_NON_ASCII
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS
 from tests.fakes.consensus import leading_alone
-from tests.fakes.crowds import STEP, crowd, full_cluster, make_service
+from tests.fakes.crowds import HOSTS, STEP, crowd, full_cluster, make_service
 from tests.fakes.invariants import check_indexes
-from tests.fakes.states import launch
+from tests.fakes.states import done, launch
 from tests.fakes.steps import least_of_tries
 from tests.node.compose.projects import read
 
@@ -75,7 +78,7 @@ def test_host_with_the_most_containers_is_removed_in_a_short_step(full: State) -
     ("count", "keys"),
     [
         (MAX_SERVICES, "ports: [1-4:1-4]"),
-        (MAX_PORT_SEARCHES, "ports: ['127.0.0.1::80']"),
+        (MAX_HOST_SEARCHES // HOSTS, "ports: ['127.0.0.1::80']"),
         (MAX_SERVICES, "links: [s0], depends_on: [sNEXT]"),
     ],
 )
@@ -143,3 +146,16 @@ def test_service_is_purged_in_a_short_step_where_there_are_the_most_links(full: 
     containers = {each: row for each, row in full.containers.items() if row.service_id != 1}
     state = replace(full, services=services, containers=containers)
     assert longest_step(state, PurgeRows(rows=(("services", 1),))) < STEP
+
+
+@pytest.mark.tier(4)
+def test_largest_stack_is_released_and_upgraded_in_short_steps(full: State) -> None:
+    made = (StackService(uuid=f"u{each}", name=f"s{each}", launch=launch()) for each in range(configs.MAX_SERVICES))
+    stack = CreateStack(uuid="u", environment_id=5, name="largest", services=tuple(made))
+    first = DeployRelease(id=0, key="first", upgrade=stack)
+    state = replace(full, feature_level=FEATURE_LEVEL, next_ids={"services": len(full.services) + 1, "stacks": 10_000})
+    assert longest_step(state, first) < 5 * STEP
+    state = done(state, first)
+    rows = [row for row in state.services.values() if row.stack_id == max(state.stacks)]
+    changes = tuple(UpgradeService(id=row.id, launch=launch(user="x")) for row in rows)
+    assert longest_step(state, DeployRelease(id=max(state.stacks), key="second", changes=changes)) < 5 * STEP

@@ -14,7 +14,7 @@ from node.capabilities.catalog.templates.rancher import DOCKER_FILES, RANCHER_FI
 from node.capabilities.catalog.templates.reading import read_version
 from node.capabilities.catalog.templates.template import Files, Template, TemplateError, Version
 from node.compose.document import ComposeError
-from node.compose.plan import PlanError, PlanOptions, RunningStack, plan_project
+from node.compose.plan import PlanError, PlanOptions, RunningStack, plan_project, secrets_of
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
 from node.compose.questions import AnswerError, Question, defaults, read_questions
 from node.compose.read import ComposeFile, ComposeInput, read_project
@@ -86,7 +86,9 @@ def _plan(template: Template, version: Version, now: float, rng: Random) -> tupl
     )
     project = read_project(given)
     certificates = {name for each in project.services.values() for name in each.routes.all_certificates}
-    plan_project(project, RunningStack(certificates=certificates), PlanOptions(is_atomic=True))
+    targets = {name.lower() for each in project.services.values() for name in each.targets}
+    secrets = dict.fromkeys(secrets_of(project, PlanOptions()), True)
+    plan_project(project, RunningStack({}, secrets, targets, certificates), PlanOptions())
     return project.warnings
 
 

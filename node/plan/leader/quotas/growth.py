@@ -239,8 +239,9 @@ def _stack_upgrade(state: State, command: c.UpgradeStack) -> Growth:
 
 def _release(state: State, command: c.DeployRelease | c.AdvanceRelease) -> Growth:
     """The stack's configuration may be recorded before and after the change, and earlier files may return."""
-    row = state.stacks.get(command.id)
-    if row is None:
+    if isinstance(new := getattr(command, "upgrade", None), c.CreateStack):
+        return Growth(new.environment_id, 2 * (size_of(command) + ROW_BYTES * (1 + len(new.services))))
+    if (row := state.stacks.get(command.id)) is None:
         return NOTHING
     idle = (each for each in services_of(state, row).values() if not STATE_TRAITS[each.state].runs)
     recorded = size_of(snapshot_stack(state, row, 0)) + sum(map(size_of, idle)) + size_of(command) + ROW_BYTES

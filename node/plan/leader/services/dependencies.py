@@ -47,27 +47,32 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
     """
     upgrade = service.upgrade if service.state == "upgrading" and service.scale else None
     begins_upgrade = upgrade is not None and upgrade.after == service.create_index
-    if not service.depends_on or not (begins_upgrade or service.state == "activating"):
+    if not (begins_upgrade or service.state == "activating") or not (needs := _needs_of(plan, service)):
         return False
     # A failed upgrade may have stopped all containers: the service has had its first start all the same.
     runs = any(row.desired == "running" for row in rows) or (upgrade is not None and upgrade.superseded is not None)
     if runs and not begins_upgrade:
         return False
     waits = list[_Unmet]()
-    for name, condition in sorted(service.depends_on.items()):
+    for name, condition in sorted(needs.items()):
         yield
         if name not in service.skip_dependencies and (wait := _find_unmet(plan, service, name, condition, runs=runs)):
             waits.append(wait)
     if not waits:
         return False
     wait = max(waits, key=lambda each: (each.is_permanent, bool(each.problem)))
-    message = ": ".join(
-        filter(None, (f"waits for {wait.name} to {_GOALS[service.depends_on[wait.name]]}", wait.problem))
-    )
+    message = ": ".join(filter(None, (f"waits for {wait.name} to {_GOALS[needs[wait.name]]}", wait.problem)))
     set_status(plan, service, service.state, message, is_stuck=wait.is_permanent)
     if runs and upgrade is not None and (can_be_withdrawn(service, upgrade) or upgrade.roll_back_after_ms):
         _give_up(plan, service, rows, wait)
     return True
+
+
+def _needs_of(plan: PlanBuilder, service: Service) -> dict[str, DependencyCondition]:
+    """Return a service's `depends_on`, and while a release is deployed, the targets of its links that change too."""
+    release = plan.state.stacks[service.stack_id].open_release
+    linked = release.order.get(service.name, ()) if release and release.state == "deploying" else ()
+    return {**dict.fromkeys(linked, "started"), **service.depends_on}
 
 
 def wait_for_previous_writer(plan: PlanBuilder, service: Service) -> Steps[bool]:

@@ -533,6 +533,7 @@ export interface Container extends Resource {
   readonly expose: readonly string[] | null;
   readonly externalId: string | null;
   readonly extraHosts: readonly string[] | null;
+  readonly fileNotices: Readonly<Record<string, string>> | null;
   readonly finishedAt: string | null;
   readonly finishedAtTS: number | null;
   readonly firstRunning: string | null;
@@ -847,6 +848,7 @@ export interface Environment extends Resource {
   readonly rancherCompose: string;
   readonly redeploy: Redeploy | null;
   readonly release: ReleaseSummary | null;
+  readonly releaseKey: string | null;
   readonly removed: string | null;
   readonly removedTS: number | null;
   readonly startOnCreate: boolean | null;
@@ -863,6 +865,7 @@ export interface EnvironmentUpgrade extends Resource {
   readonly dockerCompose: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly externalId: string;
+  readonly keepOld: boolean;
   readonly rancherCompose: string;
   readonly releaseKey: string | null;
 }
@@ -2011,21 +2014,6 @@ export interface Release extends Resource {
   readonly state: "deploying" | "succeeded" | "rolling-back" | "failed" | "superseded";
 }
 
-export interface ReleaseInput extends Resource {
-  readonly commit: string | null;
-  readonly isolated: boolean | null;
-  readonly key: string | null;
-  readonly pull: boolean;
-  readonly steps: readonly ReleaseStep[];
-  readonly timeout: number | null;
-}
-
-export interface ReleaseStep extends Resource {
-  readonly action: "activate" | "remove" | "setservicelinks" | "update" | "upgrade";
-  readonly input: unknown | null;
-  readonly serviceId: string;
-}
-
 export interface ReleaseSummary extends Resource {
   readonly key: string | null;
   readonly message: string | null;
@@ -2437,11 +2425,105 @@ export interface SnapshotListInput extends Resource {
   readonly volume: string | null;
 }
 
+export interface SpecLink extends Resource {
+  readonly name: string;
+  readonly ports: readonly string[];
+  readonly service: string;
+}
+
+export interface SpecPace extends Resource {
+  readonly batchSize: number;
+  readonly intervalMillis: number;
+  readonly monitorMillis: number;
+  readonly rollbackAfterMillis: number;
+  readonly startFirst: boolean;
+}
+
+export interface SpecPlan extends Resource {
+  readonly after: number;
+  readonly entries: readonly unknown[];
+}
+
+export interface SpecRule extends Resource {
+  readonly hostname: string | null;
+  readonly path: string | null;
+  readonly priority: number | null;
+  readonly protocol: "http" | "https" | "tcp" | "tls";
+  readonly selector: string | null;
+  readonly sendProxy: boolean;
+  readonly service: string | null;
+  readonly sourcePort: number;
+  readonly targetPort: number;
+}
+
+export interface SpecSecret extends Resource {
+  readonly name: string;
+  readonly replaces: boolean;
+  readonly value: string;
+}
+
+export interface SpecService extends Resource {
+  readonly assignServiceIpAddress: boolean;
+  readonly backup: Readonly<Record<string, string>> | null;
+  readonly certificates: readonly string[];
+  readonly defaultCertificate: string;
+  readonly dependsOn: Readonly<Record<string, string>> | null;
+  readonly description: string | null;
+  readonly domainOptions: Readonly<Record<string, DomainOptions>> | null;
+  readonly domains: readonly string[] | null;
+  readonly externalIpAddresses: readonly string[] | null;
+  readonly healthCheck: InstanceHealthCheck | null;
+  readonly hostname: string | null;
+  readonly kind: "service" | "dnsService" | "externalService" | "loadBalancerService";
+  readonly launchConfig: LaunchConfig | null;
+  readonly loadBalancerConfig: LoadBalancerConfig | null;
+  readonly metadata: Readonly<Record<string, unknown>> | null;
+  readonly name: string | null;
+  readonly networks: readonly ServiceNetwork[] | null;
+  readonly portRules: readonly SpecRule[];
+  readonly retainIp: boolean | null;
+  readonly scale: number;
+  readonly schedule: JobSchedule | null;
+  readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
+  readonly selectorContainer: string | null;
+  readonly selectorLink: string | null;
+  readonly sharedVolumes: readonly string[] | null;
+  readonly strategy: SpecPace;
+  readonly unspecified: readonly string[];
+}
+
 export interface StackPlan extends Resource {
   readonly digest: string;
   readonly services: readonly unknown[];
   readonly unplaced: readonly unknown[];
   readonly warnings: readonly string[];
+}
+
+export interface StackSpec extends Resource {
+  readonly abandonData: readonly string[];
+  readonly after: number;
+  readonly batchSize: number | null;
+  readonly command: "up" | "create" | "diff";
+  readonly commit: string | null;
+  readonly confirmUpgrade: boolean;
+  readonly declaresNetworks: boolean;
+  readonly existingServices: readonly string[];
+  readonly forceUpgrade: boolean;
+  readonly intervalMillis: number | null;
+  readonly isolated: boolean | null;
+  readonly key: string | null;
+  readonly likeRancher: boolean;
+  readonly name: string;
+  readonly newBuilds: readonly string[];
+  readonly noDeps: boolean;
+  readonly only: readonly string[];
+  readonly otherServices: readonly string[];
+  readonly prune: boolean;
+  readonly pull: boolean;
+  readonly secrets: readonly SpecSecret[];
+  readonly services: readonly SpecService[];
+  readonly timeout: number | null;
+  readonly upgrade: boolean;
 }
 
 export interface StateBackup extends Resource {

@@ -48,7 +48,7 @@ async def test_stack_is_made_with_its_services_and_links(start: bool, state: str
     [
         ("a: {imag: a}", "docker-compose.yml:1:5: unknown key"),
         ("a:", "service a needs an image"),
-        ("a: {image: a}\nb: {image: a, external_links: [no/db]}", "service b: there is no service no/db"),
+        ("a: {image: a}\nb: {image: a, external_links: [no/db]}", "there is no service no/db"),
         ("a: {image: '${PATH:?}'}", "variable PATH needs a value"),
         ("a: {image: a, env_file: /etc/passwd}", "the API has no file"),
         ("a: {image: a, security_opt: [seccomp=/etc/passwd]}", "the API has no file"),
@@ -57,8 +57,6 @@ async def test_stack_is_made_with_its_services_and_links(start: bool, state: str
         ("services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {content: a}}", "make the secret first"),
         ("".join(f"s{number}: {{image: a}}\n" for number in range(MAX_SERVICES + 1)), "expected 1 to 200 services"),
         ("".join(f"s{number}: {{image: a, ports: [1-256]}}\n" for number in range(10)), "more than 20000 values"),
-        ("".join(f"s{number}: {{image: a, ports: [80]}}\n" for number in range(21)), "more than 20 services"),
-        ("a:\nb:\n" + "".join(f"s{each}: {{image: a, depends_on: [a, b]}}\n" for each in range(150)), "too many"),
     ],
     ids=lambda text: text[:30],
 )

@@ -234,10 +234,9 @@ async def test_release_has_the_rights_of_its_author_and_is_refused_as_a_whole(
 async def test_step_cannot_name_a_service_of_another_stack(autojump_clock: MockClock) -> None:
     async with opened() as shop:
         other = await shop.client.make(f"{SCOPE}/environments", {"name": "other"})
-        for action in ("update", "remove"):
-            steps = [{"serviceId": "1s2", "action": action, "input": {"scale": 0}}]
-            answer = await shop.client.post(f"{SCOPE}/environments/{other['id']}?action=release", {"steps": steps})
-            assert "has no service 1s2" in str(answer.body)
+        for change in (c.UpdateService(id=2, scale=0), c.RemoveService(id=2)):
+            with pytest.raises(RefusedError, match="has no service 1s2"):
+                shop.replica.apply(c.DeployRelease(id=int(other["id"][2:]), key="test", changes=(change,)))
 
 
 async def test_failed_pull_of_a_webhook_is_a_problem_until_the_next_call(autojump_clock: MockClock) -> None:
@@ -541,9 +540,10 @@ async def test_retired_service_returns_after_the_failure_of_a_superseding_releas
         assert shop.runs("db", 100)
 
 
-async def request_step(shop: Shop, action: str, body: dict[str, Any], **more: Any) -> Answer:
-    steps = [{"serviceId": "1s2", "action": action, "input": body}]
-    return await shop.client.post(f"{SCOPE}/environments/1e1?action=release", {"steps": steps, **more})
+async def apply_app(shop: Shop, app: dict[str, Any], **more: Any) -> Answer:
+    services = [{"name": "app", "scale": 2, "launchConfig": {"imageUuid": "docker:app"}, **app}]
+    name = shop.replica.state.stacks[1].name
+    return await shop.client.post(f"{SCOPE}/environments?action=apply", {"name": name, "services": services, **more})
 
 
 @pytest.mark.parametrize(("pull", "policy", "number"), [(False, "", 1), (True, "", 2), (False, "always", 2)])
@@ -553,14 +553,14 @@ async def test_change_of_settings_takes_the_new_build_of_a_tag_only_if_asked(
     async with opened() as shop:
         shop.tags["app"] = 2
         wanted = {"imageUuid": "docker:app", "user": "x", "labels": {PULL_LABEL: policy}}
-        await request_step(shop, "upgrade", {"inServiceStrategy": {"launchConfig": wanted}}, pull=pull)
+        await apply_app(shop, {"launchConfig": wanted}, pull=pull)
         assert ((await outcome(shop)).state, shop.runs("app", number)) == ("succeeded", True)
 
 
 @pytest.mark.parametrize(("port", "status"), [(CLOSED_PORT, 409), (SILENT_PORT, 409), (81, 202)])
 async def test_domain_is_not_routed_to_a_closed_port(autojump_clock: MockClock, port: int, status: int) -> None:
     async with opened(domains=(Domain(name="a.internal"),)) as shop:
-        answer = await request_step(shop, "update", {"domains": ["a.internal:80", f"b.internal:{port}"]})
+        answer = await apply_app(shop, {"domains": ["a.internal:80", f"b.internal:{port}"]}, upgrade=False)
         assert (answer.status, len(shop.service("app").domains)) == (status, 1 if status == 409 else 2)
 
 

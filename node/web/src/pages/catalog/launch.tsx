@@ -117,7 +117,8 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
     rancherCompose: version.files["rancher-compose.yml"],
     externalId: version.externalId,
     environment: answers,
-    ...(stack ? { abandonData, releaseKey: stack.actions["release"] && "catalog" } : { name, startOnCreate: true }),
+    releaseKey: "catalog",
+    ...(stack ? { abandonData } : { name, startOnCreate: true }),
   };
   const url = stack ? stack.actions["upgrade"] : listUrl("environments");
   const lack = !url ? words.busy : !isCurrent ? common.loading : findLack(name, questions, answers);
@@ -154,7 +155,7 @@ export function LaunchForm({ version, isCurrent, stack, about, choice }: LaunchP
         <>
           <Plan planned={planned} said={action[1]} grant={grant} warnings={version.warnings} stackName={name} />
           <AbandonData error={planned.error} value={abandonData} onChange={setAbandonData} />
-          {stack?.actions["release"] && <p class="soft">{words.kept}</p>}
+          {stack && <p class="soft">{words.kept}</p>}
         </>
       }
     >

@@ -83,7 +83,8 @@ function Form() {
   const lacksFile = !source && !hasFiles && value.rancherCompose.trim() !== "";
   const { description, startOnCreate } = value;
   const name = value.name.trim();
-  const body = { name, ...(description && { description }), ...(hasFiles && { ...bodyOf(value), startOnCreate }) };
+  const files = hasFiles && { ...bodyOf(value), startOnCreate, releaseKey: "pages" };
+  const body = { name, ...(description && { description }), ...files };
   const url = listUrl("environments");
   const planned = usePlan(name && hasFiles ? url : undefined, body);
   const action = useSending({ body, source }, async () => {

@@ -17,7 +17,7 @@ const words = speak(
     gone: "Stack not found",
     busy: "Wait until the last upgrade is finished or rolled back",
     says: "Services that differ from the files are upgraded, and new ones are added.",
-    kept: "The old containers are kept until you finish the upgrade. If a file has an error, nothing changes.",
+    kept: "The old containers are kept until you finish the upgrade, and return if it fails. If a file has an error, nothing changes.",
   },
   {
     title: "从文件升级",
@@ -25,7 +25,7 @@ const words = speak(
     gone: "没有这个应用栈",
     busy: "请等待上一次升级完成或回滚结束",
     says: "与文件不一致的服务将被升级，新的服务将被添加。",
-    kept: "旧容器会保留到你完成升级为止。如果文件有错误，则不会有任何更改。",
+    kept: "旧容器会保留到你完成升级为止，升级失败时会自动恢复。如果文件有错误，则不会有任何更改。",
   },
 );
 
@@ -53,7 +53,8 @@ function Form({ stack }: { stack: Environment }) {
   // The cluster keeps the variables that a request lacks, so those that were taken out of the form are sent empty.
   const emptied = Object.keys(stack.environment ?? {}).map((name) => [name, ""] as const);
   const [abandonData, setAbandonData] = useState<readonly string[]>([]);
-  const body = { ...bodyOf({ ...draft.value, variables: [...emptied, ...draft.value.variables] }), abandonData };
+  const files = bodyOf({ ...draft.value, variables: [...emptied, ...draft.value.variables] });
+  const body = { ...files, abandonData, releaseKey: "pages", keepOld: true };
   const planned = usePlan(hasFile ? upgrade : undefined, body, version);
   const action = useSending(body, async () => {
     if (!(await planned.apply())) return;
