@@ -27,7 +27,6 @@ FileNotice = Literal["not-updated", "other-version", "kept"]
 - `other-version`: the volume was updated for another container.
 - `kept`: the project has nothing there, and the files of an earlier release stay.
 """
-"""The start of the text of the notice `not-updated`; the mount's target and a colon follow."""
 
 TreePath = Annotated[
     str, msgspec.Meta(max_length=4096, pattern=rf"\A(?:(?!\.\.?(?:/|\Z))[^/\x00]+(?:/(?!\Z)|\Z)){{1,{MAX_LEVELS}}}\Z")
