@@ -19,11 +19,12 @@ def deployment_key(key: bytes, source: GitSource, number: int) -> tuple[str, str
 
 
 def deploying_source(state: State, stack_id: int, number: int) -> GitSource | None:
-    """Return the source of an active stack if its open deployment has this number; otherwise None."""
+    """Return the source of an active stack if its open deployment has this number and is not detached; else None."""
     source = state.git_sources.get(stack_id)
     if source is None or state.stacks[stack_id].state != "active":
         return None
-    return source if source.open_deployment and source.open_deployment.number == number else None
+    deployment = source.open_deployment
+    return source if deployment and deployment.number == number and not deployment.is_detached else None
 
 
 def authenticate_deployment(access: str, secret: str, state: State, key: bytes) -> GitSource | None:

@@ -5,7 +5,10 @@ from node.model import GitCommit, GitSourceConfig, RedeployStep
 
 
 class SetGitSource(Command, GitSourceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Let a stack follow a branch, or change how it does. This cancels a running redeploy, and requests a new one."""
+    """Let a stack follow a branch, or change how it does, and request a redeploy.
+
+    A running redeploy is canceled, but a release that it has begun goes on and gives it its outcome.
+    """
 
     SUBMITTED_BY = "user"
 

@@ -31,6 +31,10 @@ class GitDeployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     commit: GitCommit
     who: str = ""
     began: int
+    after_release: int = 0
+    """The number of the stack's latest release when the deployment began."""
+    is_detached: bool = False
+    """Whether the source was changed during its release. It has then lost its key, and only waits for that release."""
     ended: int | None = None
     error: str = ""
     """Why it has failed; empty if it has not."""
@@ -94,3 +98,8 @@ class GitSource(Row, GitSourceConfig, frozen=True, kw_only=True, forbid_unknown_
     def open_deployment(self) -> GitDeployment | None:
         """The deployment that is under way, if any."""
         return self.deployments[-1] if self.deployments and self.deployments[-1].ended is None else None
+
+    @property
+    def is_detached(self) -> bool:
+        """Whether the open deployment only waits for its release."""
+        return self.open_deployment is not None and self.open_deployment.is_detached

@@ -23,6 +23,13 @@ services:
   db: {{image: postgres, working_dir: /srv, environment: {{HERE: $PWD}}, volumes: ["${{PWD}}/data:/data"]}}
   job: {{image: report, x-corral: {{schedule: "0 0 1 1 *", timezone: Europe/Berlin}}}}
 """
+NEEDS_ROOM = {
+    "compose.yaml": """
+services:
+  web: {image: nginx, environment: [WHO], labels: [io.rancher.scheduler.affinity:host_label=has=room]}
+"""
+}
+"""A commit whose release finds no host until `make_room` is called."""
 
 
 def run(node: LightNode, *words: str, stdin: str = "") -> Ran:
@@ -35,6 +42,15 @@ def listed(node: LightNode, *words: str) -> Any:
 
 def service(node: LightNode, name: str) -> Any:
     return node.ask("GET", f"{SCOPE}/services?name={name}&include=instances").body["data"][0]
+
+
+def states(node: LightNode, *command: str) -> list[str]:
+    return [each["state"] for each in listed(node, "stack", *command, "shop")]
+
+
+def make_room(node: LightNode) -> None:
+    host = node.ask("GET", f"{SCOPE}/hosts?name={node.name}").body["data"][0]
+    assert node.ask("PUT", f"{SCOPE}/hosts/{host['id']}", {"labels": {"has": "room"}}).status == 200
 
 
 def call_webhook(node: LightNode, url: str) -> tuple[int, str]:
@@ -108,6 +124,20 @@ def test_tag_with_a_submodule_is_followed_and_a_deleted_service_is_stopped(light
     assert [service(node, name)["state"] for name in ("web", "worker", "manual")] == ["active", "inactive", "active"]
 
 
+def test_deployment_ends_as_its_release_if_the_source_is_changed_meanwhile(light: LightCluster, tmp_path: Path) -> None:
+    [node], repository = light.make(1), GitRepository(tmp_path / "git")
+    repository.commit(NEEDS_ROOM)
+    with repository.daemon() as url:
+        do(node, "stack", "create", "shop", "--git", url, "--no-wait")
+        eventually(lambda: listed(node, "stack", "releases", "shop"), "the release has begun")
+        do(node, "stack", "git", "set", "shop", "--var", "WHO=you", "--no-wait")
+        make_room(node)
+        eventually(lambda: states(node, "git", "ls")[1:] == ["succeeded"], "the changed source is deployed")
+    assert (states(node, "git", "ls"), states(node, "releases")) == (["succeeded"] * 2, ["succeeded"] * 2)
+    assert "failed" not in do(node, "stack", "git", "log", "shop", "1")
+    assert service(node, "web")["launchConfig"]["environment"] == {"WHO": "you"}
+
+
 @pytest.mark.tier(4)
 def test_only_images_whose_inputs_have_changed_are_built(light: LightCluster, tmp_path: Path) -> None:
     def built(*words: str) -> list[str]:
@@ -160,21 +190,20 @@ def test_next_leader_finishes_a_deployment_from_a_private_repository(
     nodes, repository = light.make(3), GitRepository(tmp_path / "git")
     leader = light.leader()
     other = next(each for each in nodes if each is not leader)
-    # It finds no host until the test gives one the label.
-    waits = {"io.rancher.scheduler.affinity:host_label": "has=room"}
-    repository.commit({"compose.yaml": json.dumps({"services": {"web": {"image": "nginx", "labels": waits}}})})
+    repository.commit(NEEDS_ROOM)
     with repository.http(certificate[1]) as url:
         login = ("--username", USER, "--password-stdin")
         says(run(other, "stack", "create", "shop", "--git", url, *login, stdin="wrong"), 1, "the password")
         do(other, "stack", "git", "set", "shop", *login, "--no-wait", stdin=PASSWORD)
         eventually(lambda: "Creating service web" in run(other, "stack", "git", "log", "shop").out, "the log is live")
+        eventually(lambda: states(other, "releases"), "the release has begun")
         light.kill(leader)
         light.leader(among=[each for each in nodes if each is not leader])
-        host = other.ask("GET", f"{SCOPE}/hosts?name={other.name}").body["data"][0]
-        eventually(lambda: len(listed(other, "stack", "git", "ls", "shop")) == 2, "the next leader begins again")
-        assert other.ask("PUT", f"{SCOPE}/hosts/{host['id']}", {"labels": {"has": "room"}}).status == 200
-        eventually(lambda: listed(other, "stack", "git", "ls", "shop")[-1]["state"] != "running", "it ends")
-    assert [each["state"] for each in listed(other, "stack", "git", "ls", "shop")] == ["failed", "succeeded"]
+        make_room(other)
+        eventually(
+            lambda: states(other, "git", "ls")[1:] == ["succeeded"], "the next leader does what follows a release"
+        )
+    assert (states(other, "git", "ls"), states(other, "releases")) == (["succeeded"] * 2, ["succeeded"])
     for node in nodes:
         assert not [
             each for each in node.folder.rglob("*") if each.is_file() and PASSWORD.encode() in each.read_bytes()

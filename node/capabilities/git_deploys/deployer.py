@@ -31,13 +31,14 @@ from node.ports import Replica, Unavailable
 from node.runtime.processes import open_program
 from node.runtime.wakeup import Wakeup
 from node.state.confinement import is_accepted
-from node.state.tables.git_sources import MAX_LOG_CHARS, ssh_host
+from node.state.tables.git_sources import MAX_LOG_CHARS, release_of, ssh_host
 from node.state.tables.releases import latest_number
 from protocol.errors import AuthenticityError
 
 POLL_INTERVAL = 60.0
 RETRY_DELAY = 2.0
 """Seconds after which a redeploy starts again if the cluster has not accepted its progress."""
+RELEASE_POLL_INTERVAL = 0.25
 FETCH_TIMEOUT = FetchLimits().timeout + 10
 DEPLOY_TIMEOUT = 3600.0
 LOG_INTERVAL = 1.0
@@ -77,9 +78,12 @@ class GitDeployer:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Keep one task for each source, until cancelled. It is replaced whenever a redeploy begins or ends."""
+        """Keep one task for each source, until cancelled. It is replaced whenever a redeploy begins or ends.
+
+        So it is when a deployment is detached, which ends the subprocess.
+        """
         task_status.started()
-        tasks: dict[tuple[int, int], trio.CancelScope] = {}
+        tasks: dict[tuple[int, int, bool], trio.CancelScope] = {}
         async with trio.open_nursery() as nursery:
             while True:
                 state = self.replica.state
@@ -87,7 +91,10 @@ class GitDeployer:
                     state.stacks[each] for each in state.git_sources if self.leads() and not state.cluster.is_paused
                 )
                 running = {row.id: row.running_redeploy for row in stacks if row.state == "active"}
-                wanted = {(stack_id, redeploy.number if redeploy else 0) for stack_id, redeploy in running.items()}
+                wanted = {
+                    (stack_id, redeploy.number if redeploy else 0, state.git_sources[stack_id].is_detached)
+                    for stack_id, redeploy in running.items()
+                }
                 for key in tasks.keys() - wanted:
                     tasks.pop(key).cancel()
                 for key in sorted(wanted - tasks.keys()):
@@ -144,6 +151,8 @@ class GitDeployer:
                 await self.replica.submit(RedeployStack(id=source.id, who="poll"))
 
     async def _redeploy(self, source: GitSource, redeploy: Redeploy) -> None:
+        await self._wait_for_release(source.id)
+        source = self.replica.state.git_sources.get(source.id, source)
         result = plan.outcome_without_fetch(self.replica.state, source, redeploy)
         if result is None:
             async with self._fetch(source, plan.known_commit(source, redeploy)) as (process, head):
@@ -152,7 +161,15 @@ class GitDeployer:
                     result = await self._deploy(source, redeploy, process, head.commit)
                 else:
                     result = plan.outcome("failed", head.error) if head.error else plan.outcome_without_news(source)
+        await self._wait_for_release(source.id)
         await self.replica.submit(AdvanceGitDeployment(id=source.id, redeploy=redeploy.number, outcome=result))
+
+    async def _wait_for_release(self, stack_id: int) -> None:
+        """Wait until the open deployment has no release under way. A release outlives the process that began it."""
+        while source := self.replica.state.git_sources.get(stack_id):
+            if not ((release := release_of(self.replica.state.stacks[stack_id], source)) and release.is_open):
+                return
+            await trio.sleep(RELEASE_POLL_INTERVAL)
 
     async def _report(self, source: GitSource, head: FetchedHead) -> None:
         if head.error != source.error or (head.host_key and not source.host_key):
@@ -206,7 +223,8 @@ class GitDeployer:
         """Open a deployment, let the process carry it out, and return the result."""
         step = AdvanceGitDeployment(id=source.id, redeploy=redeploy.number)
         await self.replica.submit(msgspec.structs.replace(step, commit=commit))
-        release = latest_number(self.replica.state.stacks[source.id])
+        earlier = (each.after_release for each in source.deployments if each.redeploy == redeploy.number)
+        release = next(earlier, latest_number(self.replica.state.stacks[source.id]))
         job = DeployJob(
             stack=self.replica.state.stacks[source.id].name,
             path=source.path,

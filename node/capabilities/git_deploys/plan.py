@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from node.lists import abbreviate
 from node.model import GitSource, Redeploy, RedeployStatus, RedeployStep, Stack, State
 from node.state.service_states import STATE_TRAITS
+from node.state.tables.git_sources import SOURCE_CHANGED, release_of
 from node.state.tables.releases import services_of
 
 MAX_ATTEMPTS = 3
@@ -34,8 +35,16 @@ def known_commit(source: GitSource, redeploy: Redeploy) -> str:
 
 
 def outcome_without_fetch(state: State, source: GitSource, redeploy: Redeploy) -> RedeployStep | None:
-    """Return the result of a running redeploy that must not deploy anything; otherwise None."""
+    """Return the result of a running redeploy that must not deploy anything; otherwise None.
+
+    The release of an interrupted deployment must have ended. If it has succeeded, the commit is deployed once more,
+    which stops the services that the files no longer have.
+    """
     stack = state.stacks[source.id]
+    if source.is_detached:
+        return outcome("failed", SOURCE_CHANGED)
+    if (release := release_of(stack, source)) and release.state != "succeeded":
+        return outcome("failed", release.message)
     if sum(each.redeploy == redeploy.number for each in source.deployments) >= MAX_ATTEMPTS:
         return outcome("failed", f"the deployment was interrupted {MAX_ATTEMPTS} times")
     if not redeploy.is_forced and is_stopped(state, stack):

@@ -4,13 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.auth.deployment_keys import deploying_source
 from node.capabilities.git_deploys import plan
 from node.capabilities.monitoring.plan.problems.services import (
     FETCH_GRACE_MS,
     problems_of_git_sources,
     problems_of_releases,
 )
-from node.model import GitCommit, GitSource, Redeploy, RefusedError
+from node.model import GitCommit, GitSource, Redeploy, RefusedError, ReleaseState
 from node.state.tables.git_sources import MAX_DEPLOYMENTS, MAX_LOG_CHARS
 from node.state.tables.redeploys import next_number
 from tests.fakes.replica import FakeReplica
@@ -60,6 +61,16 @@ class Leader:
     def release(self, restores: int = 0) -> None:
         self.apply(c.DeployRelease(id=1, key="k", changes=(c.UpdateService(id=1, scale=1),), restores=restores))
         self.apply(c.AdvanceRelease(id=1, number=self.replica.state.stacks[1].releases[-1].number, state="succeeded"))
+
+    def begin_release(self, commit: str) -> c.AdvanceGitDeployment:
+        """Begin a deployment of `commit` and its release, and return a command for the redeploy."""
+        self.apply(replace(step := self.begin(), commit=GitCommit(id=commit)))
+        self.apply(c.DeployRelease(id=1, key="k", commit=commit, changes=(c.UpdateService(id=1, scale=2),)))
+        return step
+
+    def end_release(self, state: ReleaseState) -> None:
+        number = self.replica.state.stacks[1].releases[-1].number
+        self.apply(c.AdvanceRelease(id=1, number=number, state=state, message="why"))
 
 
 def test_pushes_during_a_deployment_share_the_next_one() -> None:
@@ -131,6 +142,48 @@ def test_change_of_the_source_cancels_its_deployment(command: c.SingleCommand) -
     assert leader.redeploy.ended is not None
     with pytest.raises(RefusedError):
         leader.apply(replace(step, log="more"))
+
+
+@pytest.mark.parametrize("is_source_changed", [True, False], ids=["change of the source", "change of leader"])
+@pytest.mark.parametrize(
+    ("state", "error"),
+    [("succeeded", ""), ("failed", "has failed: why"), ("superseded", "was superseded: why")],
+)
+def test_interrupted_deployment_ends_as_its_release(is_source_changed: bool, state: ReleaseState, error: str) -> None:
+    leader = Leader()
+    step = leader.begin_release("a")
+    if is_source_changed:
+        leader.apply(SOURCE)
+    for early in (replace(step, outcome=plan.outcome("failed", "lost")), replace(step, commit=GitCommit(id="b"))):
+        with pytest.raises(RefusedError, match="is under way"):
+            leader.apply(early)
+    leader.end_release(state)
+    number = leader.replica.state.stacks[1].releases[-1].number
+    assert leader.run("a") == ("failed" if error else "upgraded")
+    assert leader.source.deployments[0].error == (error and f"commit a: release {number} {error}")
+    assert leader.source.tried == ("" if is_source_changed else "a")
+
+
+def test_change_of_the_source_during_a_release_ends_the_key_and_what_its_process_reports() -> None:
+    leader = Leader()
+    step = leader.begin_release("a")
+    assert deploying_source(leader.replica.state, 1, 1)
+    leader.apply(replace(SOURCE, has_host_privileges=True))
+    leader.apply(replace(step, log="Unauthorized", input_digests={"image": "built with fewer rights"}))
+    assert deploying_source(leader.replica.state, 1, 1) is None
+    assert (leader.source.deployments[0].log[:22], leader.source.input_digests) == ("The source was changed", {})
+    assert "Unauthorized" not in leader.source.deployments[0].log
+
+
+def test_error_after_a_release_that_serves_is_named_but_is_no_failure() -> None:
+    leader = Leader()
+    step = leader.begin_release("a")
+    leader.end_release("succeeded")
+    leader.apply(replace(step, outcome=plan.outcome_of_commit("a", "worker cannot be stopped")))
+    assert leader.redeploy.steps["git"] == plan.outcome(
+        "upgraded", "commit a is deployed, but worker cannot be stopped"
+    )
+    assert leader.run("a", "no such image", is_forced=True) == "failed", "the next deployment has begun no release"
 
 
 def test_only_the_end_of_the_latest_logs_is_kept() -> None:
