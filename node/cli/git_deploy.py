@@ -1,7 +1,7 @@
 """Subprocess of the leader's daemon that fetches the head of a branch and deploys it, as `node compose up -d --build`.
 
 node.capabilities.git_deploys.job has its messages. It checks no rights: the API does that, by the key that it is given.
-The checkout has no `.git`, and git never runs inside it.
+The checkout has no `.git`, and git never runs inside it. Only a sandboxed child reads its compose files.
 """
 
 import os

@@ -28,6 +28,8 @@ CapabilityBoundingSet=CAP_SYS_ADMIN CAP_SYS_PTRACE
 CapabilityBoundingSet=CAP_FSETID CAP_MKNOD CAP_SETFCAP
 # Git fetches catalogs as a user without rights, and is ended if it takes too long.
 CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_KILL
+# A deployment from git runs in a sandbox: with this, mount, chroot, and the namespaces mnt and pid.
+CapabilityBoundingSet=CAP_SYS_CHROOT
 NoNewPrivileges=yes
 # /run, /var and /opt stay the host's own: Docker mounts files from there, and upgrades write there.
 ProtectSystem=full
@@ -44,11 +46,11 @@ DeviceAllow=/dev/net/tun rw
 DeviceAllow=char-* m
 DeviceAllow=block-* m
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
-RestrictNamespaces=net
+RestrictNamespaces=net mnt pid
 RestrictRealtime=yes
 LockPersonality=yes
 SystemCallArchitectures=native
-SystemCallFilter=@system-service
+SystemCallFilter=@system-service mount chroot
 # A backup reads through a mount that follows no links.
 SystemCallFilter=open_tree mount_setattr
 SystemCallErrorNumber=EPERM

@@ -44,6 +44,9 @@ ESCAPES: dict[str, Mapping[str, str | Path]] = {
     "linked Dockerfile alone": {"Dockerfile": Path("../host/Dockerfile")},
     "linked compose file": {"compose.yaml": Path("../host/compose.yaml")},
     "linked .env": {**web(), ".env": Path("../host/env")},
+    "linked override file": {**web(), "compose.override.yaml": Path("../host/compose.yaml")},
+    "linked rancher-compose.yml": {**web(), "rancher-compose.yml": Path("../host/compose.yaml")},
+    "linked .dockerignore": {"Dockerfile": "FROM x", ".dockerignore": Path("../host/env")},
     "COMPOSE_FILE": {**web(), ".env": "COMPOSE_FILE=../host/compose.yaml"},
 }
 """The files of each checkout; a path is the target of a link."""
@@ -129,18 +132,14 @@ PROBES = {
     "optional env_file": lambda path: web(env_file=[{"path": path, "required": False}]),
     "mount": lambda path: web(volumes=[f"{path}:/a:ro"]),
     "link": lambda path: {**web(), ".env": Path(path)},
-    "way back in": lambda path: {
-        "compose.yaml": Path(path, "../checkout/a"),
-        "a": web()["compose.yaml"],
-    },
 }
 """The files of checkouts that name a path outside."""
 
 
-@pytest.mark.parametrize("name", variants(["link"], ["env_file", "optional env_file", "mount", "way back in"]))
+@pytest.mark.parametrize("name", variants(["link"], ["env_file", "optional env_file", "mount"]))
 def test_refusal_does_not_tell_which_files_the_host_has(name, job, tmp_path):
     folder, told = tmp_path / "same", []
-    for make in (Path.mkdir if name == "way back in" else Path.touch, Path.exists):
+    for make in (Path.touch, Path.exists):
         folder.mkdir()
         make(folder / "probed")
         told.append(deploy(folder, job, PROBES[name]("../probed")))

@@ -39,6 +39,8 @@ class FileOptions:
     """Whether variables that are stored with the stack fill in for those that are not set here."""
     input_digests: dict[str, str] | None = None
     """What earlier images were built from, which `up` reads and updates; None unless it deploys from git."""
+    read_file: Callable[[str], bytes] = field(default_factory=lambda: read_file, repr=False)
+    """Reads the files that the compose files name."""
 
     def command(self, *words: str) -> str:
         """Return a shell-quoted `node compose` command line for the same files and stack, ending in `words`."""
@@ -79,7 +81,7 @@ def load_project(
         rancher_file=_open(rancher) if options.rancher_file or os.path.exists(rancher) else None,
         name=options.project_name,
         folder=os.path.abspath(folder),
-        read_file=read_file,
+        read_file=options.read_file,
         variables=options.variables,
         env_files=[os.path.abspath(path) for path in env_files],
         stack_variables=stack_variables,
