@@ -158,7 +158,7 @@ def release_of(stack: Stack, source: GitSource) -> Release | None:
     """Return the latest release that the source's open deployment has begun, if any."""
     if (deployment := source.open_deployment) is None:
         return None
-    later = (each for each in reversed(stack.releases) if each.number > deployment.after_release)
+    later = (each for each in reversed(stack.releases) if each.number > deployment.after_release and not each.restores)
     return next((each for each in later if each.commit and deployment.commit.id.startswith(each.commit)), None)
 
 

@@ -175,6 +175,14 @@ def test_change_of_the_source_during_a_release_ends_the_key_and_what_its_process
     assert "Unauthorized" not in leader.source.deployments[0].log
 
 
+def test_rollback_to_the_same_commit_is_not_the_release_of_a_deployment() -> None:
+    leader = Leader()
+    step = leader.begin_release("a")
+    leader.apply(c.DeployRelease(id=1, key="back", commit="a", changes=(c.UpdateService(id=1, scale=1),), restores=1))
+    leader.apply(replace(step, outcome=plan.outcome_of_commit("a", "")))
+    assert "was superseded" in leader.source.deployments[0].error
+
+
 def test_error_after_a_release_that_serves_is_named_but_is_no_failure() -> None:
     leader = Leader()
     step = leader.begin_release("a")
