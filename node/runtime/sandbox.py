@@ -104,7 +104,7 @@ def _module_folders() -> Iterator[Path]:
 
 def _load_libraries() -> None:
     """Load the shared libraries that later imports may need, so that the sandbox can do without /usr/lib."""
-    extensions = (path for each in sys.path if each.endswith("lib-dynload") for path in Path(each).glob("*.so"))
+    extensions = (str(path) for each in sys.path if each.endswith("lib-dynload") for path in Path(each).glob("*.so"))
     for library in (*_MANYLINUX, *extensions):
         with suppress(OSError):
             ctypes.CDLL(library)
