@@ -87,6 +87,12 @@ def test_folder_of_the_project_cannot_be_a_link_that_leads_out(job: DeployJob, t
     assert "leads outside" in deploy(tmp_path, job, {"deploy": Path("../host")}, path="deploy")[0]
 
 
+def test_dockerfile_alone_is_deployed(job: DeployJob, cluster: LightCluster, tmp_path: Path) -> None:
+    assert not deploy(tmp_path, job, {"Dockerfile": "FROM x"}, stack="site")[0]
+    assert "site-web" in do(cluster.nodes[0], "service", "inspect", "site/web", "--json")
+    do(cluster.nodes[0], "stack", "rm", "site", "--yes")
+
+
 def test_domain_needs_one_service_that_fits(job: DeployJob, tmp_path: Path) -> None:
     files = {"compose.yaml": "services: {a: {image: nginx}, b: {image: nginx}}"}
     assert "several services could get the domain" in deploy(tmp_path, job, files, domain="a.internal")[0]

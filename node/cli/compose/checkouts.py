@@ -124,7 +124,7 @@ def prepare_project(checkout: Path, generated: Path, job: DeployJob) -> FileOpti
     variables = {**job.variables, "PWD": "."} | ({"DOMAIN": parse_domain(job.domain).name} if job.domain else {})
     options = FileOptions((), None, (), job.stack, (), verbose=False, trust_stack_variables=False, variables=variables)
     options = replace(options, reads_stack_variables=False)  # Restricted members can set those.
-    options = replace(options, read_file=partial(_read_inside, checkout))
+    options = replace(options, read_file=partial(_read_inside, checkout, generated))
     report = Report(ApiSession(Settings(), {}), verbose=False)
     if any(each in names for each in DEFAULT_FILES):
         files, env_files = choose_files(options, report)
@@ -159,8 +159,9 @@ def _check_inside(checkout: Path, *paths: Path | str) -> None:
             raise PermissionError(errno.EACCES, "it leads outside the repository", str(path))
 
 
-def _read_inside(checkout: Path, path: str) -> bytes:
-    _check_inside(checkout, path)
+def _read_inside(checkout: Path, generated: Path, path: str) -> bytes:
+    if Path(path).parent != generated:  # A generated compose file has its `.env` there.
+        _check_inside(checkout, path)
     return read_file(path)
 
 
