@@ -35,7 +35,6 @@ from node.api.definitions.stack_plans import (
     plan_stack,
     plan_unsupported_error,
 )
-from node.api.definitions.stack_specs import MAX_SPEC_VALUES
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
 from node.api.pages import explorer
@@ -45,7 +44,7 @@ from node.api.resources.command_line import has_ticket, read_command_line, send_
 from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
 from node.api.resources.output import Json, check_revision, encode_in_pieces, is_listable, is_visible, render, role_for
-from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path
+from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path, parse_spec
 from node.api.resources.session_tokens import handle_token
 from node.api.resources.transform import transform
 from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_socket
@@ -488,7 +487,7 @@ async def _plan(
 ) -> methods.Submission | methods.Operation | Json:
     path, method, record = audited.path, audited.method, audited.record
     if definition is STACK and method == "POST" and path.id is None and action is not None:
-        spec = await off_loop(lambda: parse_body(audited.request, [], MAX_SPEC_VALUES))
+        spec = await off_loop(lambda: parse_spec(audited.request))
         return await methods.plan_spec(call, record, action, spec)
     data = parse_body(audited.request, list(audited.params))
     if method == "POST" and path.id is None:

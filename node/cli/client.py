@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache, partial
 from typing import Any
+lazy from compression import zstd
 
 from node.cli.errors import CliError, ContactLost, NoNode, abandon_flags
 from node.cli.output import render_moment
@@ -50,6 +51,8 @@ RETRY_SECONDS = 8.0
 """How long to retry if a node answers with Retry-After."""
 MAX_JOIN_INFO = 256 * 1024
 """Size limit of the response to `GET /v1/join`, in bytes."""
+MAX_PLAIN_SPEC = 1000 * 1000
+"""Larger stack specs are compressed, to fit into a request."""
 STALE_SINCE = "X-Corral-Stale-Since"
 """The response header in which a node without a leader says since when its data may be outdated."""
 _NOT_OURS = "check the URL: the API of a Corral node has port 8080 by default"
@@ -223,6 +226,8 @@ class Client:
         self, method: str, path: str, content: bytes | None, params: Mapping[str, str] | None, timeout: float | None
     ) -> httpx.Response:
         headers = {} if content is None else {"Content-Type": "application/json"}
+        if content and len(content) > MAX_PLAIN_SPEC and (params or {}).get("action") in ("plan", "apply"):
+            content, headers["Content-Encoding"] = zstd.compress(content), "zstd"
         span = httpx.Timeout(timeout or TIMEOUT, connect=min(timeout or TIMEOUT, CONNECT_TIMEOUT))
         try:
             response = self._http.request(

@@ -68,7 +68,8 @@ def follow_release(session: ApiSession, stack: Json, key: str) -> Json:
 def rolls_back_by_release(stack: Json) -> bool:
     """Return whether going back means restoring a release, and not rolling back an upgrade that awaits confirmation."""
     latest = stack.get("release")
-    return latest is not None and (latest["state"] != "succeeded" or "rollback" not in stack["actions"])
+    is_stepwise = latest is not None and (latest["keepsOld"] or latest["state"] == "succeeded")
+    return latest is not None and not (is_stepwise and "rollback" in stack["actions"])
 
 
 def restore_release(

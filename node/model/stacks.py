@@ -90,6 +90,11 @@ class Release(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields=
     """The last output of the container that made it fail."""
 
     @property
+    def is_rejected(self) -> bool:
+        """Whether a user has taken it back, or gone on otherwise, instead of confirming it."""
+        return self.awaits_confirmation and self.state == "superseded"
+
+    @property
     def is_open(self) -> bool:
         """Whether the leader still works on the release."""
         return self.state in ("deploying", "rolling-back")

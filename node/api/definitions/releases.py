@@ -47,6 +47,7 @@ def release_summary(release: Release) -> Values:
     """Return the fields of a release that its stack shows too."""
     return {
         "number": release.number,
+        "keepsOld": release.awaits_confirmation,
         "key": release.key or None,
         "state": release.state,
         "message": release.message or None,
@@ -164,6 +165,7 @@ def restore(call: Call, stack: Stack, data: Input) -> c.DeployRelease:
 
 
 _SUMMARY_FIELDS = {
+    "keepsOld": define("boolean", description="whether its upgrades wait for `finishupgrade` or `rollback`"),
     "key": define("string", NULLABLE, description="null if it only records changes that were made without a release"),
     "message": define("string", NULLABLE, description="why it has not succeeded, or a warning if it has"),
     "number": define("int"),

@@ -33,6 +33,12 @@ from node.state.units import launches_of
 lazy from node.compose.hosts import PlanHost
 lazy from node.compose.plan import STOPPED, PlanEntry, PlanOptions, RunningService, RunningStack, plan_project
 
+# A dataclass evaluates its annotations, which would load the planner with the daemon.
+type _Options = PlanOptions
+type _Plan = Sequence[PlanEntry]
+
+MAX_CHANGE_BYTES = c.MAX_COMMAND_BYTES - 64 * 1024
+"""The size of a deployment that leaves room for the release around it."""
 _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",), "route": ROUTING}
 """The fields of a service that each step of a plan sets."""
 
@@ -46,14 +52,21 @@ class StackChange:
     rows: Mapping[str, Service]
     """The stack's services, by their names in lower case."""
     project: Project
-    options: PlanOptions
-    plan: Sequence[PlanEntry]
+    options: _Options
+    plan: _Plan
 
     def command(self, secrets: Sequence[c.StackSecret], *, keeps_digests: bool) -> c.CreateStack | c.UpgradeStack:
         """Return the command for all steps but `confirm` and the removal of `retired` services; raises ApiError."""
-        if excess := self._find_excess():
-            advice = "deploy some of them first, as with `node compose up SERVICE…`"
-            raise ApiError("MaxLimitExceeded", f"{excess}, which is too much for one request: {advice}")
+        if not (excess := self._find_excess()):
+            command = self._build(secrets, keeps_digests)
+            if len(c.encode_command(command)) <= MAX_CHANGE_BYTES:
+                return command
+        what = excess or f"the changes have more than {MAX_CHANGE_BYTES // 1024} KiB"
+        advice = "deploy some services first, as with `node compose up SERVICE…`"
+        detail = f"{what}, which is too much for one request: {advice}"
+        raise ApiError("MaxLimitExceeded", detail, extra={"reason": "TooMuchAtOnce"})
+
+    def _build(self, secrets: Sequence[c.StackSecret], keeps_digests: bool) -> c.CreateStack | c.UpgradeStack:
         linked = [(each, each.wanted) for each in self.plan if each.wanted and each.steps.keys() & _LINKING]
         common: dict[str, Any] = {
             "services": tuple(self._created()),
@@ -66,7 +79,7 @@ class StackChange:
         isolates = any(each.kind == "stack" and each.steps for each in self.plan)
         return c.UpgradeStack(
             id=self.stack.id,
-            changes=tuple(each for entry in self.plan for each in self._changes(entry, keeps_digests)),
+            changes=(*self._loosen(), *(each for entry in self.plan for each in self._changes(entry, keeps_digests))),
             is_isolated=self.project.is_isolated if isolates else None,
             named=tuple(self.project.services),
             **common,
@@ -104,6 +117,13 @@ class StackChange:
                     skip_dependencies=self._skipped(each.wanted),
                     **fields_of(replace(each.wanted.config, start_on_create="start" in each.steps)),
                 )
+
+    def _loosen(self) -> Iterator[c.UpdateService]:
+        """Drop the dependencies that the files no longer have: one that is reversed would close a cycle on the way."""
+        for each in (each for each in self.plan if "update" in each.steps):
+            if each.wanted and (row := self.rows.get(each.name.lower())):
+                kept = {name: until for name, until in row.depends_on.items() if name in each.wanted.config.depends_on}
+                yield from [c.UpdateService(id=row.id, depends_on=kept)] if kept != row.depends_on else ()
 
     def _changes(self, entry: PlanEntry, keeps_digests: bool) -> Iterator[c.ServiceCommand]:
         if entry.kind != "service" or (row := self.rows.get(entry.name.lower())) is None:

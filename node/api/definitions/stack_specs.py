@@ -42,8 +42,8 @@ from node.state.tables.releases import latest_number
 from node.state.tables.secret_files import MAX_NAME, NAME_CHARS
 lazy from node.compose.plan import PlanError, PlanOptions
 
-MAX_SPEC_VALUES = 200_000
-"""Most values in the JSON of a spec."""
+MAX_SPEC_VALUES, MAX_SPEC_BYTES = 200_000, 16 << 20
+"""The limits of the JSON of a spec, which may be compressed."""
 
 _KINDS = {each.id: each for each in (SERVICE, DNS_SERVICE, EXTERNAL_SERVICE, LOAD_BALANCER_SERVICE)}
 _BY_ID = ("environmentId", "startOnCreate", "certificateIds", "defaultCertificateId", "portRules")
@@ -148,7 +148,7 @@ def _apply(call: Call, row: Stack | None, data: Input) -> Deferred:
         secrets = await seal_own_values(call, data["name"], data.get("secrets", ()))
         keeps_digests = not (data["pull"] or data["likeRancher"])
         command = await off_loop(lambda: change.command(secrets, keeps_digests=keeps_digests))
-        is_settled = row is not None and (not row.releases or row.releases[-1].state in ("succeeded", "deploying"))
+        is_settled = row is not None and (not row.releases or row.releases[-1].state not in ("failed", "rolling-back"))
         if data["command"] == "create" or (
             is_settled and all(each.steps.keys() <= {"confirm"} for each in change.plan)
         ):

@@ -4,10 +4,12 @@ import re
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import parse_qsl, unquote
+lazy from compression import zstd
 
 import msgspec
 
 from node.api.definitions import BY_PATH, LINKED_ONLY
+from node.api.definitions.stack_specs import MAX_SPEC_BYTES, MAX_SPEC_VALUES
 from node.http.server.errors import ApiError
 from node.http.server.messages import Request
 
@@ -100,14 +102,28 @@ def method_of(request: Request, params: list[tuple[str, str]]) -> str:
     return method
 
 
-def parse_body(request: Request, params: list[tuple[str, str]], max_values: int = MAX_BODY_VALUES) -> dict[str, Any]:
+def parse_body(request: Request, params: list[tuple[str, str]]) -> dict[str, Any]:
     """Parse a JSON or form body, and return its fields merged over the query's `params`.
 
     An empty body or `null` contributes no fields. Raises ApiError if the body is invalid.
     """
     if _is_form(request):
         return {**_flatten(params), **_flatten(_parse_form(request.body))}
-    return {**_flatten(params), **_parse_json(request.body, max_values)}
+    return {**_flatten(params), **_parse_json(request.body, MAX_BODY_VALUES)}
+
+
+def parse_spec(request: Request) -> Mapping[str, Any]:
+    """Parse the JSON of a stack spec, which is larger than other bodies; run it in a thread. Raises ApiError."""
+    body = request.body
+    if request.header("content-encoding") == "zstd":
+        reader = zstd.ZstdDecompressor(options={zstd.DecompressionParameter.window_log_max: 24})
+        try:
+            body = reader.decompress(body, MAX_SPEC_BYTES)
+        except zstd.ZstdError as error:
+            raise ApiError("InvalidBodyContent", f"the body is not Zstandard: {error}") from None
+        if not reader.eof:
+            raise ApiError("InvalidBodyContent", f"the body is cut off, or has more than {MAX_SPEC_BYTES >> 20} MiB")
+    return _parse_json(body, MAX_SPEC_VALUES)
 
 
 def _is_form(request: Request) -> bool:

@@ -67,7 +67,9 @@ def plan_release(view: StackView, release: Release, now: int) -> ReleaseStep | N
     """Return the next step of the open `release`, or None if it has to wait. `now` is in Unix milliseconds."""
     step = c.AdvanceRelease(id=view.stack.id, number=release.number, state=release.state, message=release.message)
     watched = [view.services[each] for each in release.watched if each in view.services]
-    confirmations = tuple(c.FinishUpgrade(id=row.id) for row in watched if row.state == "upgraded")
+    # An earlier upgrade may still wait for its user. Those of a rollback never do: they would lead to what has failed.
+    own = (row for row in watched if row.version_stamp >= release.began or not release.awaits_confirmation)
+    confirmations = tuple(c.FinishUpgrade(id=row.id) for row in own if row.state == "upgraded")
     if release.state == "rolling-back":
         return _end_rollback(view, release, watched, replace(step, state="failed", changes=confirmations), now)
     if why := _find_intervention(view, release):
@@ -270,7 +272,7 @@ def _roll_back(view: StackView, release: Release, step: c.AdvanceRelease, failur
     good = next(iter(view.stack.good_releases), None)
     if good is None:
         upgraded = (row for row in view.services.values() if row.state == "upgraded" and row.id in release.watched)
-        confirmations = tuple(c.FinishUpgrade(id=row.id) for row in upgraded)
+        confirmations = tuple(c.FinishUpgrade(id=row.id) for row in upgraded if not release.awaits_confirmation)
         return ReleaseStep(replace(step, state="failed", message=failure.why, changes=confirmations), failure.culprit)
     plan = plan_rollback(view, good, release.watched, downgrades=False)
     exceptions = [f"{name} {why}" for name, why in plan.kept.items()] + plan.obstacles

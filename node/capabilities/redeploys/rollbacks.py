@@ -162,9 +162,9 @@ def rollback_target(view: StackView) -> Release | None:
 
     After a rollback, the next one goes further back, and not to the release that the user has just rejected.
     """
-    good, releases = view.stack.good_releases, view.stack.releases
-    if not good:
+    if not (good := view.stack.good_releases):
         return None
+    releases = [each for each in view.stack.releases if not each.is_rejected]
     pairs = ((each, view.services[each.id]) for each in good[0].services if each.id in view.services)
     if good[0] is not releases[-1] or any(each.version != row.launch_number for each, row in pairs):
         return good[0]

@@ -138,12 +138,13 @@ def _load_deployment(
     deploys: bool = False,
     where: HostPinning = KEEP_PINNING,
     releases: bool = False,
+    upgrades: bool = False,
     creates: bool = False,
 ) -> Deployment:
     """Read the files and look the stack up; only commands that use the settings of services print warnings.
 
-    A command `deploys` if it sends those settings to the cluster. It `releases` if it does so as a release, files
-    of version 1 aside. It `creates` if it makes a stack that is missing.
+    A command `deploys` if it sends those settings to the cluster. It `upgrades` if changed services get new
+    containers, and `releases` if that is so except with files of version 1. It `creates` if it makes a missing stack.
     """
     options: FileOptions = click.get_current_context().obj
     project, stack, report = load_with_stack(session, options, named)
@@ -160,7 +161,9 @@ def _load_deployment(
     if warns:
         is_from_git = options.input_digests is not None
         project = adapt_to_cluster(project, stack, report, where, uploads=deploys, is_from_git=is_from_git)
-        project = with_revisions(with_shared_volumes(project), stack, is_release=releases and not project.is_legacy)
+        project = with_revisions(
+            with_shared_volumes(project), stack, is_release=upgrades or (releases and not project.is_legacy)
+        )
     return Deployment(project, stack, report, options.input_digests)
 
 
@@ -319,6 +322,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
             deploys=not only_plan,
             where=where,
             releases=options.is_release,
+            upgrades=options.upgrade or options.force_upgrade,
             creates=not adopts,
         )
         deployment.project = with_scales(deployment.project, deployment.stack, scales)

@@ -3,6 +3,7 @@
 import uuid
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import batched
 from typing import Any
 
 import msgspec
@@ -19,7 +20,7 @@ from node.cli.errors import CliError, NotConverged, abandon_flags
 from node.cli.following import patience
 from node.cli.names import REMOVED_STATES, is_sidekick
 from node.cli.output import clean
-from node.cli.releasing import describe_release, follow_release
+from node.cli.releasing import OPEN_STATES, describe_release, follow_release
 from node.compose.diff import Difference
 from node.compose.plan import DataLossError, PlanEntry, PlanError, PlanOptions, chosen_services, secrets_of
 from node.state.jobs import runs_once
@@ -29,6 +30,7 @@ Json = dict[str, Any]
 
 MAX_INLINE_BYTES = 256 * 1024
 """Most bytes of secrets and files in one spec. The others are stored beforehand, as images are."""
+SERVICES_PER_PART = 10
 _NOT_WATCHED = frozenset({"confirm", "remove"})
 _ANNOUNCED = {"upgrade": "Upgrading {}", "remove": "Removing service {}", "create": "Creating service {}"}
 
@@ -87,6 +89,19 @@ class Planned:
         stack.reload(row)
         return key if (row["release"] or {}).get("key") == key else ""
 
+    def _apply_in_parts(self) -> str:
+        """As `apply`; new services that one request cannot hold are created beforehand, which starts nothing."""
+        new = [each.name for each in self.entries if each.kind == "service" and "create" in each.steps]
+        try:
+            return self.apply()
+        except ApiFailure as failure:
+            if failure.body.get("reason") != "TooMuchAtOnce" or not new:
+                raise
+        self.deployment.stack.reload(self.deployment.stack.row)
+        for names in batched(new, SERVICES_PER_PART, strict=False):
+            create_missing(self.deployment, names, no_deps=self.options.no_deps)
+        return plan(self.deployment, self.options.services, self.options).apply()
+
     def _secrets(self) -> list[Json]:
         changed = (each for each in self.entries if each.kind == "secret" and each.steps)
         return [{"name": each.name, "replaces": each.name in self.deployment.stack.secrets} for each in changed]
@@ -107,8 +122,8 @@ class Planned:
                 report.warn(warning)
             for remark in each.remarks:
                 report.info(f"{each.name}: {remark}")
-            if each.kind == "secret" and each.steps and each.name in stack.secrets and self.options.is_release:
-                report.warn(f"{each.name} has a `name` of its own, so it is overwritten, and no rollback restores it")
+            if each.kind == "secret" and each.steps and each.name in stack.secrets:
+                report.warn(f"The secret {each.name} is overwritten, and no rollback restores it")
         for warning in describe_unsaved_data(self.entries):
             report.warn(warning)
 
@@ -137,10 +152,11 @@ class Planned:
             report.warn(f"Found orphan services ({', '.join(orphans)}): --remove-orphans removes them")
         changed = {each.name for each in self.entries if each.steps.keys() - {"confirm"}}
         if changed or self.options.no_deps:
-            key = self.apply()
+            key = self._apply_in_parts()
         else:
             self._warn()
-        if not key and latest["state"] == "deploying" and not self.options.services:
+        is_concerned = any(row["state"] in ("upgrading", "upgraded") for row in stack.rows(self.names))
+        if not key and latest["state"] == "deploying" and (is_concerned or not self.options.no_deps):
             key = latest["key"]
         report.legacy(f"Project [{stack.name}]: Starting project")
         for name in self.names:
@@ -153,7 +169,7 @@ class Planned:
         except NotConverged as error:
             error.try_ = f"{error.try_}; `up --no-deps SERVICE` waits for no other service"
             raise
-        if release is None and latest["state"] in ("failed", "rolling-back", "superseded"):
+        if release is None and latest["state"] in ("failed", "rolling-back"):
             key = replace(self, entries=[]).apply()
             release = follow_release(stack.session, stack.row or {}, key) if key else None
         stack.refresh(with_containers=True)
@@ -250,6 +266,9 @@ def ask_for_plan(deployment: Deployment, options: PlanOptions) -> Planned:
         )
         for each in answer["entries"]
     ]
+    latest = (stack.row or {}).get("release") or {"number": 0, "state": ""}
+    if latest["number"] != answer["after"] or latest["state"] in OPEN_STATES or options.prune:
+        stack.look_up()  # Others may have changed it during the builds.
     _note_drift(entries, stack.releases() if options.is_release else ())
     return Planned(deployment, options, entries, answer["after"])
 

@@ -41,6 +41,11 @@ class RemoteStack:
         self._compared: dict[tuple[str, bytes], bool] = {}
         self.refresh()
 
+    def look_up(self) -> None:
+        """Fetch the stack and its services again."""
+        self.row = next(iter(self.session.list("stack", name=self.name)), None)
+        self.refresh()
+
     def reload(self, row: Json | None) -> None:
         """Forget all that a deployment may have changed; `row` is the stack as that has left it."""
         self.row, self._compared = row, {}

@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from node.cli.compose.applying import MAX_INLINE_BYTES
-from node.commands import DeployRelease
+from node.commands import CreateService, DeployRelease
 from tests.fakes.sealed import give_key
+from tests.fakes.states import launch
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_compose import SHOP, Compose, compose as compose, lines, running, services, states, write
@@ -64,11 +65,86 @@ def test_upgrade_is_a_release_that_waits_for_confirmation(compose: Compose, serv
     assert (states(served)["web"], releases()[count - 1 :]) == ("active", ["succeeded"])
 
 
-def test_second_rollback_does_not_return_to_the_rejected_version(compose: Compose, served: Served) -> None:
-    for image, line in (("a", "up -d"), ("b", "up -d --upgrade"), ("b", "up -d --rollback"), ("b", "up -d --rollback")):
-        write(f"services: {{web: {{image: {image}}}}}")
-        lines(compose(line))
-    assert images(served) == {"a"}
+def play(compose: Compose, *steps: tuple[str, str]) -> list[int]:
+    """Write each file, run its command, and return the exit codes."""
+    return [write(text) or compose(line).code for text, line in steps]
+
+
+def web(image: str) -> str:
+    return f"services: {{web: {{image: {image}}}}}"
+
+
+def test_rollbacks_skip_a_rejected_version_and_an_up_that_changes_nothing(compose: Compose, served: Served) -> None:
+    steps = ("a", "up -d"), ("b", "up -d"), ("c", "up -d -u"), ("c", "up -d -r"), ("b", "up -d"), ("b", "up -d -r")
+    assert (play(compose, *((web(image), line) for image, line in steps)), images(served)) == ([0] * 6, {"a"})
+
+
+@pytest.mark.parametrize("again", ["up -d", "up -d web", "up -d --no-deps web", "up -d -u -c web"])
+def test_repeated_up_fails_with_the_release_that_is_under_way(
+    compose: Compose, served: Served, monkeypatch: pytest.MonkeyPatch, again: str
+) -> None:
+    play(compose, (web("a"), "up -d"))
+    served.replica.settles = False
+    assert play(compose, (web(f"b, {NOWHERE}"), "up -d --wait-timeout 0.01")) == [3]
+    monkeypatch.setattr("node.cli.releasing.message_of", lambda row: served.do(served.replica.settle) or "")
+    failed = compose(again)
+    assert (failed.code, "release 2 of shop has failed" in failed.err, images(served)) == (1, True, {"a"})
+
+
+def test_orphan_that_appears_during_the_build_keeps_its_data(
+    compose: Compose, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def add_database(*_: object, **__: object) -> None:
+        served.do(served.replica.apply, CreateService(uuid="db", stack_id=1, name="db", launch=launch()))
+
+    play(compose, (web("a"), "up -d"))
+    monkeypatch.setattr("node.cli.commands.compose.resolve_built_images", add_database)
+    monkeypatch.setattr("node.api.definitions.services.anonymous_paths", lambda rows: ["/data"])
+    refused = compose("up -d --remove-orphans")
+    assert (refused.code, "--abandon-data /data" in refused.err, "db" in states(served)) == (1, True, True)
+
+
+def test_failed_upgrade_returns_to_the_old_value_of_a_secret(compose: Compose, served: Served) -> None:
+    served.do(give_key, served.replica)
+    text = "services: {web: {image: a, secrets: [k], %s}}\nsecrets: {k: {content: %s}}"
+    assert play(compose, (text % ("", "a"), "up -d"), (text % (NOWHERE, "b"), "up -d -u")) == [0, 1]
+    assert play(compose, (text % ("", "a"), "diff")) == [0]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [(f"w: {{image: a}}\nx: {{image: a, {NOWHERE}}}", "up -d"), (f"w: {{image: b, {NOWHERE}}}", "up -d -u w")],
+        [
+            ("w: {image: a}", "up -d"),
+            ("w: {image: b}", "up -d -u"),
+            (f"w: {{image: b, links: [x]}}\nx: {{image: a, {NOWHERE}}}", "up -d"),
+        ],
+    ],
+    ids=["no good release", "later failure"],
+)
+def test_rollback_takes_back_an_upgrade_that_nobody_has_confirmed(
+    compose: Compose, served: Served, steps: list[tuple[str, str]]
+) -> None:
+    assert play(compose, *steps)[-1] == 1
+    lines(compose("up -d --rollback"))
+    assert services(served)["w"].launch.image == "a"
+
+
+def test_dependency_can_be_reversed(compose: Compose, served: Served) -> None:
+    text = "services: {a: {image: a, depends_on: %s}, b: {image: a, depends_on: %s}}"
+    assert play(compose, (text % ([], ["a"]), "up -d"), (text % (["b"], []), "up -d")) == [0, 0]
+    assert [list(row.depends_on) for row in services(served).values()] == [["b"], []]
+
+
+def test_project_that_exceeds_one_request_is_created_in_parts(compose: Compose, served: Served) -> None:
+    Path("shared.env").write_text("".join(f"V{number}={'x' * 400}\n" for number in range(100)))
+    text = "services:\n" + "".join(f"  s{each}: {{image: a, scale: 0, env_file: shared.env}}\n" for each in range(30))
+    changed = text.replace("image: a", "image: b", 1)
+    assert play(compose, (text, "up -d"), (text, "diff"), (changed, "up -d")) == [0, 0, 0]
+    assert (set(states(served).values()), len(served.replica.state.stacks[1].releases)) == ({"active"}, 2)
+    write(text.replace("image: a", "image: c"))
+    assert "deploy some services first" in compose("up -d").err
 
 
 def test_secrets_that_exceed_one_request_are_stored_beforehand(compose: Compose, served: Served) -> None:

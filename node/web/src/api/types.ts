@@ -2005,6 +2005,7 @@ export interface Release extends Resource {
   readonly created: string | null;
   readonly createdTS: number | null;
   readonly heldBack: readonly string[];
+  readonly keepsOld: boolean;
   readonly key: string | null;
   readonly log: readonly string[];
   readonly message: string | null;
@@ -2015,6 +2016,7 @@ export interface Release extends Resource {
 }
 
 export interface ReleaseSummary extends Resource {
+  readonly keepsOld: boolean;
   readonly key: string | null;
   readonly message: string | null;
   readonly number: number;
