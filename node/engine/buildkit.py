@@ -26,6 +26,7 @@ PROBE_TIMEOUT = 30.0
 """Seconds allowed for `docker build --help`, which shows whether BuildKit is available, or a trial build."""
 TAIL_BYTES = 16 * 1024
 """How much of the end of the output is retained to explain a failure."""
+BUILDX_ID_OPTION = "--metadata-file=metadata"
 _INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _IN_CONTEXT = re.compile(r"(?!.*\.\.)[\w.][\w./@+ -]*")
 _URL = re.compile(r"https?://\w\S*")
@@ -78,7 +79,7 @@ async def find_id_option(url: str) -> str | None:
         async with _docker_build(url, ["--help"], {}) as (process, _):
             usage = await relay_output(process, None)
             if b"--progress" in usage and process.returncode == 0:
-                return "--metadata-file=metadata" if b"--metadata-file" in usage else "--iidfile=id"
+                return BUILDX_ID_OPTION if b"--metadata-file" in usage else "--iidfile=id"
     return None
 
 

@@ -171,7 +171,7 @@ class DockerEngine:
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
-        self.local_images = DockerImages(url, self._call, self._identities, resolv_dir.with_name("images"))
+        self.local_images = DockerImages(url, self._call, self._identities, resolv_dir.with_name("images"), host_root)
         self._cgroups = Cgroups()
         self._oom_killed_at: dict[str, int] = {}
         """The time of the last `oom` event that counted, by container id. Docker sends it with both cgroup versions."""

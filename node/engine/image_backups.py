@@ -9,7 +9,7 @@ import hashlib
 import os
 import shutil
 import tarfile
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import IO
@@ -52,14 +52,20 @@ class ImageBackups:
         if is_nearly_full(DiskSpace(total_bytes=disk.total, free_bytes=disk.free - size_bytes), was_full=True):
             raise OSError(f"{self._folder} has too little room: free some, or try `node image prune`")
 
-    def write(self, image: LocalImage, archive: tarfile.TarFile) -> None:
+    def find_blob(self, digest: str) -> str | None:
+        """Return the name of the sound blob with this digest, if there is one."""
+        names = (each.name for each in self._blobs.glob(f"{digest.removeprefix('sha256:')}-*"))
+        return next(filter(self._is_sound, names), None)
+
+    def write(self, image: LocalImage, archive: tarfile.TarFile, omitted: Mapping[str, str] = frozendict()) -> None:
         """Store an image's archive, unless that would nearly fill the disk, which also holds the cluster's state.
 
+        `omitted` has the result of `find_blob` for each path that the archive leaves out.
         Raises OSError if there is too little room, and EngineError if the archive is incomplete.
         """
         self._folder.mkdir(mode=0o700, exist_ok=True)
         self._blobs.mkdir(exist_ok=True)
-        index = _BackupIndex(image)
+        index = _BackupIndex(image, dict(omitted))
         try:
             for member in archive:
                 if member.issym():
@@ -73,10 +79,13 @@ class ImageBackups:
         finally:
             self._delete_unused_blobs()
 
-    def share(self, image: LocalImage) -> bool:
-        """Back an image up with the blobs of a sound backup that has its id; return False if there is none."""
+    def share(self, image: LocalImage, *, is_checked: bool = False) -> bool:
+        """Back an image up with the blobs of a sound backup that has its id; return False if there is none.
+
+        `is_checked` means that such a backup has just been written or shared, so its blobs are not read again.
+        """
         for index in (each for each in self._read_indexes() if each.image.id == image.id):
-            if all(map(self._is_sound, index.blobs.values())):
+            if all(map(self._is_whole if is_checked else self._is_sound, index.blobs.values())):
                 write_private(self._index_path(image), msgspec.json.encode(msgspec.structs.replace(index, image=image)))
                 return True
         return False

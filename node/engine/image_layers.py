@@ -8,7 +8,7 @@ import hashlib
 import json
 import posixpath
 import tarfile
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterable, Mapping
 from itertools import accumulate
 from typing import IO, Any
 
@@ -25,7 +25,11 @@ PIECE_BYTES = 192 * 1024
 
 def find_chain_ids(client: Any, engine_id: str) -> list[str]:
     """Return the chain ids of an image's layers, lowest first; the list is empty if Docker lacks the image."""
-    layers = (inspect_image(client, engine_id) or {}).get("RootFS", {}).get("Layers") or ()
+    return chain_ids((inspect_image(client, engine_id) or {}).get("RootFS", {}).get("Layers") or ())
+
+
+def chain_ids(layers: Iterable[str]) -> list[str]:
+    """Return the chain id of each layer, given the layers' digests, lowest first."""
     return list(
         accumulate(layers, lambda lower, top: f"sha256:{hashlib.sha256(f'{lower} {top}'.encode()).hexdigest()}")
     )

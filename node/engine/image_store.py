@@ -7,13 +7,16 @@ present while it has a backup, and is loaded from there when it is needed.
 
 import base64
 import json
+import logging
 import re
+import tarfile
 import tempfile
 import threading
 from collections.abc import AsyncGenerator, Collection, Iterator, Mapping
 from contextlib import aclosing, closing, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 from urllib.parse import urlencode
 
 import docker.errors
@@ -25,7 +28,9 @@ from node.engine.image_backups import ImageBackups
 from node.engine.image_identity import ImageIdentities, export_image, inspect_image
 from node.engine.image_layers import PIECE_BYTES, find_chain_ids, find_known_layers, without_lowest_layers
 from node.engine.raw import get_raw, post_raw
+from node.engine.stored_layers import UNREADABLE, StoredImage, blob_path
 from node.engine.streaming import ClientCall
+from node.installation.container import on_host
 from node.model import ImageBuild
 from node.model.images import DOCKER_HUB
 from node.model.local_images import (
@@ -47,17 +52,22 @@ lazy from node.engine import buildkit
 _ORIGIN = re.compile(rf"{re.escape(PREFIX)}(.+):built-([0-9]{{1,15}})-on-([0-9]{{1,15}})(?:-for-([0-9]{{1,15}}))?")
 _LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
 
+log = logging.getLogger("corral.engine")
+
 
 class DockerImages:
     """The local images of one Docker daemon."""
 
-    def __init__(self, url: str, call: ClientCall, identities: ImageIdentities, backups_dir: Path) -> None:
-        self._url = url
+    def __init__(
+        self, url: str, call: ClientCall, identities: ImageIdentities, backups_dir: Path, host_root: Path
+    ) -> None:
+        self._url, self._host_root = url, host_root
         self._call = call
         self._identities = identities
         self._backups = ImageBackups(backups_dir)
         self._spool_dir = backups_dir.parent
         self._cache = BuildCacheGuard(backups_dir.with_name("build-cache-tainted"), lambda: call(clear_build_cache))
+        self._has_buildx = False
         self._backups_lock = threading.Lock()
         self._protected: Collection[str] = ()
         """The references of the last call of `back_up`."""
@@ -102,7 +112,7 @@ class DockerImages:
             raise EngineError("failed", buildkit.CANNOT_CONFINE)
         async with self._cache.admit(say, options) as may_use_cache:
             options = options if may_use_cache else replace(options, no_cache=True)
-            if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
+            if (words := buildkit.build_arguments(options)) and (id_option := await self._find_id_option()):
                 engine_id = await buildkit.run_build(
                     self._url,
                     [id_option, *words],
@@ -112,11 +122,17 @@ class DockerImages:
                     secrets=secrets,
                     is_confined=options.is_confined,
                 )
+                self._has_buildx = id_option == buildkit.BUILDX_ID_OPTION
             elif options.needs_buildkit or options.is_confined:
                 raise EngineError("failed", NO_BUILDKIT)
             else:
                 engine_id = await self._build_classic(options, logins, read, say)
         return await self._identify(engine_id)
+
+    async def _find_id_option(self) -> str | None:
+        """Probe the program `docker`, unless buildx has made the last image: that takes as long as a cached build."""
+        had_buildx, self._has_buildx = self._has_buildx, False
+        return buildkit.BUILDX_ID_OPTION if had_buildx else await buildkit.find_id_option(self._url)
 
     async def _build_classic(
         self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes
@@ -158,20 +174,36 @@ class DockerImages:
             await self._export(engine_id, write)
 
     async def _export_partial(self, engine_id: str, write: WriteBytes, omitted_layers: int) -> None:
-        """Export through a temporary file, since only the manifest at the archive's end maps layers to files."""
+        """Export through a temporary file, since only at an archive's end is it known which bytes are to be sent."""
 
-        def append(data: bytes) -> None:
-            self._backups.check_room(len(data))
-            spool.write(data)
+        def read_store(root: Path) -> bool:
+            try:
+                stored = StoredImage(root, engine_id)
+                stored.write(append, {*stored.layers[:omitted_layers]} - {*stored.layers[omitted_layers:]})
+            except UNREADABLE as error:
+                log.debug("%s is read with `docker save`: %s", engine_id, error)
+                spool.seek(0)
+                spool.truncate()
+                return False
+            return True
 
         try:
             async with trio.wrap_file(spool := tempfile.TemporaryFile(dir=self._spool_dir)):
-                await self._export(engine_id, lambda data: trio.to_thread.run_sync(append, data))
+                append, root = partial(self._append, spool), await self._call(self._find_root)
+                if not await trio.to_thread.run_sync(read_store, root, abandon_on_cancel=True):
+                    await self._export(engine_id, lambda data: trio.to_thread.run_sync(append, data))
                 pieces = without_lowest_layers(spool, omitted_layers)
                 while piece := await trio.to_thread.run_sync(lambda: next(pieces, b"")):
                     await write(piece)
         except OSError as error:
             raise EngineError("failed", f"the archive cannot be stored temporarily: {error}") from None
+
+    def _find_root(self, client: Any) -> Path:
+        return on_host(client.info()["DockerRootDir"], self._host_root)
+
+    def _append(self, spool: IO[bytes], data: bytes) -> None:
+        self._backups.check_room(len(data))
+        spool.write(data)
 
     async def _export(self, engine_id: str, write: WriteBytes) -> None:
         # Docker answers when it has written the whole archive to its own disk.
@@ -213,7 +245,7 @@ class DockerImages:
         return failures
 
     def _back_up(self, client: Any, references: Collection[str]) -> dict[str, str]:
-        failures = {}
+        failures, checked = {}, set[str]()
         with self._backups_lock:
             in_docker = {each.reference: each for each in self._list(client)}
             saved = {each.reference: each for each in self._backups.find()}
@@ -225,14 +257,27 @@ class DockerImages:
             for reference, image in in_docker.items():
                 if reference in references and (reference not in saved or saved[reference].origin != image.origin):
                     try:
-                        if self._backups.share(image):
-                            continue
-                        self._backups.check_room(image.size_bytes)
-                        with export_image(client, self._identities.engine_name(client, image.id)) as archive:
-                            self._backups.write(image, archive)
+                        if not self._backups.share(image, is_checked=image.id in checked):
+                            self._write_backup(client, image)
+                        checked.add(image.id)
                     except (OSError, EngineError) as error:
                         failures[reference] = str(error)
         return failures
+
+    def _write_backup(self, client: Any, image: LocalImage) -> None:
+        """Back up the layers that other backups lack, or else the whole image."""
+        engine_id = self._identities.engine_name(client, image.id)
+        with suppress(*UNREADABLE), tempfile.TemporaryFile(dir=self._spool_dir) as spool:
+            stored = StoredImage(self._find_root(client), engine_id)
+            if blobs := {each: blob for each in stored.layers if (blob := self._backups.find_blob(each))}:
+                stored.write(partial(self._append, spool), blobs)
+                spool.seek(0)
+                with tarfile.TarFile(fileobj=spool) as archive:
+                    self._backups.write(image, archive, {blob_path(each): blob for each, blob in blobs.items()})
+                return
+        self._backups.check_room(image.size_bytes)
+        with export_image(client, engine_id) as archive:
+            self._backups.write(image, archive)
 
     async def _restore(self, image: LocalImage) -> None:
         pieces = self._backups.read(image)

@@ -26,9 +26,11 @@ OWN_FILES = {
     "image_identity.py": 2,
     "image_layers.py": 1,
     "memory_images.py": 2,
+    "stored_layers.py": 3,
 }
 """How often modules of the engine read files that no container can write: their own notes and pipes, /proc, the
-build context of the user who runs the command, tar archives in memory or from Docker, and staged project files."""
+build context of the user who runs the command, tar archives in memory or from Docker, Docker's records of
+images, and staged project files."""
 
 
 def test_huge_file_of_any_bytes_gives_its_head(tmp_path: Path) -> None:
